@@ -367,7 +367,7 @@ keys! {
     ADMIN_CONSOLE_WRITE = Key::bool("admin.console.write", Group::Operations, "false")
         .help("Allows changes through the web console, subject to the same ACLs as for a client. Users who may change everything can also close sessions.");
     ADMIN_SNAPSHOT = Key::bool("admin.snapshot.enabled", Group::Operations, "true")
-        .help("Enables the admin command `snapshot`, which takes a snapshot and streams it to the caller. The caller must be the super user, or be named in the ACL of / with all permissions.");
+        .help("Enables the admin commands that send the server's data: `snapshot`, `stored_snapshots` and `transactions`. The caller must be the super user, or be named in the ACL of / with all permissions.");
     ADMIN_RESTORE = Key::bool("admin.restore.enabled", Group::Operations, "true")
         .help("Enables the admin commands `restore`, which replaces the state of the entire ensemble, and `restore_path`, which changes or downloads any subtree. The caller must be the super user, or be named in the ACL of / with all permissions.");
     ADMIN_RATE = Key::int("admin.rateLimiterIntervalInMS", Group::Operations, 0, I32_MAX, "300000").unit("ms")

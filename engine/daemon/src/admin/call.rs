@@ -8,6 +8,10 @@ use crate::internal_session::{InternalSession, InternalSessionError};
 use crate::monitoring::visibility::{Viewer, has_full_access};
 use ringkeeper_config::secret::Secret;
 use ringkeeper_core::acl::{Id, host_address};
+use ringkeeper_core::frontend::{AuditOutcome, AuditRecord};
+use ringkeeper_core::ids::{SessionId, Zxid};
+use ringkeeper_core::jute;
+use ringkeeper_host::clock;
 use ringkeeper_status::ServerStatus;
 
 /// A request, its caller, and the server that handles it.
@@ -62,6 +66,26 @@ impl Call<'_> {
     /// Opens a session with the server's permissions, whose changes the audit log attributes to the caller.
     pub(super) fn open_session(&self) -> Result<InternalSession, InternalSessionError> {
         InternalSession::open_audited_as(&self.context.server.progress, self.caller.addr, &self.audited_identities())
+    }
+
+    /// Opens a session as [`Call::open_session`] does, and waits until this server has applied all that was committed
+    /// before. Also returns the zxid of that state.
+    pub(super) fn open_synced_session(&self) -> Result<(InternalSession, Zxid), InternalSessionError> {
+        let mut session = self.open_session()?;
+        session.send(&jute::Request::Sync { path: Some("/".into()) })?;
+        let zxid = Zxid(session.reply(|| "sync".to_owned())?.zxid.cast_unsigned());
+        Ok((session, zxid))
+    }
+
+    /// Records a download of the data at and below `root`, although it changes nothing: it bypasses all ACLs.
+    pub(super) fn audit_download(&self, root: &str, outcome: AuditOutcome) {
+        let Some(log) = &self.context.server.audit else { return };
+        let (client, path) = (Some((self.audited_identities().into(), self.caller.addr)), Some(root.into()));
+        let (session, operation) = (SessionId::NONE, "downloadPath");
+        log.write(
+            clock::wall(),
+            vec![AuditRecord { session, client, operation, path, node_type: None, acl: None, outcome }],
+        );
     }
 
     /// Returns the identities that `Authorization: sasl user:password` proves; `None` without a header of that form, or

@@ -3,7 +3,7 @@
 use super::call::Call;
 use super::command_io::{CommandInput, Fields, response};
 use super::http::{Method, Pool, Response, Status, Upload};
-use super::{json, restore, server_log, snapshot, takeover, transactions};
+use super::{json, restore, server_log, snapshot, stored_snapshots, takeover, transactions};
 use crate::executor::{AdminCommand, Lane};
 use crate::monitoring::visibility::Viewer;
 use ringkeeper_core::text::{ErrorPhrase, NOT_SERVING};
@@ -65,6 +65,7 @@ const SNAPSHOT: &[&str] = &["snapshot", "snap"];
 const RESTORE: &[&str] = &["restore", "rest"];
 
 const RESTORE_PATH: &str = "restore_path";
+const STORED_SNAPSHOTS: &str = "stored_snapshots";
 const TRANSACTIONS: &str = "transactions";
 const LOG: &str = "log";
 const TAKEOVER: &str = "takeover";
@@ -113,7 +114,7 @@ fn primary_names() -> Vec<&'static str> {
     let mut names: Vec<&str> = COMMANDS
         .iter()
         .map(|command| command.names[0])
-        .chain([SNAPSHOT[0], RESTORE[0], RESTORE_PATH, TRANSACTIONS, LOG, TAKEOVER])
+        .chain([SNAPSHOT[0], RESTORE[0], RESTORE_PATH, STORED_SNAPSHOTS, TRANSACTIONS, LOG, TAKEOVER])
         .collect();
     names.sort_unstable();
     names
@@ -133,7 +134,10 @@ pub(super) fn pool(name: &str) -> Pool {
             Pool::Listings
         }
         Some(command) => command.pool,
-        None if [SNAPSHOT, RESTORE, &[RESTORE_PATH, TRANSACTIONS, LOG, TAKEOVER]].concat().contains(&name) => {
+        None if [SNAPSHOT, RESTORE, &[RESTORE_PATH, STORED_SNAPSHOTS, TRANSACTIONS, LOG, TAKEOVER]]
+            .concat()
+            .contains(&name) =>
+        {
             Pool::Privileged
         }
         None => Pool::Commands,
@@ -147,6 +151,7 @@ pub(super) fn handle(name: &str, call: Call<'_>, upload: &mut Upload<'_>) -> Res
         RESTORE_PATH => (name, restore::subtree::handle(name, call, upload)),
         TAKEOVER => (name, takeover::handle(name, call, upload)),
         _ if call.request.method == Method::POST => return Response::method_not_allowed("GET, HEAD"),
+        STORED_SNAPSHOTS => (name, stored_snapshots::handle(name, call, upload)),
         TRANSACTIONS => (name, transactions::handle(call, upload)),
         LOG => (name, server_log::handle(name, call)),
         _ => return handle_table_command(name, call),
@@ -208,6 +213,10 @@ mod tests {
     fn every_command_of_zookeeper_is_there() {
         let ours: BTreeSet<&str> = primary_names().into_iter().collect();
         assert!(ZOOKEEPER.split(' ').all(|name| ours.contains(name)));
-        assert_eq!(ours.len(), 28 + 6, "and hot_paths, log, restore_path, slow_requests, takeover, transactions");
+        assert_eq!(
+            ours.len(),
+            28 + 7,
+            "and hot_paths, log, restore_path, slow_requests, stored_snapshots, takeover, transactions"
+        );
     }
 }

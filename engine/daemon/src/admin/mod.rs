@@ -19,6 +19,7 @@ mod rollback;
 mod routes;
 mod server_log;
 mod snapshot;
+mod stored_snapshots;
 mod takeover;
 mod temp_directory;
 mod transactions;

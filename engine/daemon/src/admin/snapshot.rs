@@ -7,6 +7,7 @@ use super::context::AdminContext;
 use super::http::{Body, Response, Status, Upload};
 use super::rejection::Rejection;
 use crate::executor::AdminCommand;
+use ringkeeper_core::frontend::AuditOutcome;
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_status::{Needs, ServerStatus};
 use ringkeeper_txnlog::disk::open_without_read_ahead;
@@ -29,12 +30,7 @@ pub(super) struct SnapshotFile {
 
 pub(super) fn handle(name: &str, call: Call<'_>, upload: &Upload<'_>) -> Result<Response, Rejection> {
     let context = call.context;
-    if !context.settings.snapshots {
-        let reason = "snapshots over HTTP are disabled (admin.snapshot.enabled=false)";
-        return Err(Rejection::new(Status::SERVICE_UNAVAILABLE, reason));
-    }
-    call.require_serving_and_authorized("the server has no leader, so it does not know yet which state is committed")?;
-    upload.protect_connection();
+    admit_download(call, upload)?;
     let (limit, allowed) = match call.request.argument("before_restore") {
         Some("true") => (&context.safety_copy_limit, "two restores"),
         _ => (&context.snapshot_limit, "one snapshot"),
@@ -49,14 +45,29 @@ pub(super) fn handle(name: &str, call: Call<'_>, upload: &Upload<'_>) -> Result<
     info!(peer = %call.caller.addr, %zxid, size, streams, "snapshot taken for the admin server");
     let headers = vec![("last_zxid", zxid.to_string()), ("snapshot_size", size.to_string())];
     if streams {
+        call.audit_download("/", AuditOutcome::Success);
         return Ok(Response::download(headers, Body::File(file, size)));
     }
     Ok(Response { headers, ..command_io::response(name, Status::OK, None, Value::Null) })
 }
 
+/// Checks what each download of snapshots or transactions requires.
+pub(super) fn admit_download(call: Call<'_>, upload: &Upload<'_>) -> Result<(), Rejection> {
+    if !call.context.settings.snapshots {
+        let reason = "transaction downloads and snapshots over HTTP are disabled (admin.snapshot.enabled=false)";
+        return Err(Rejection::new(Status::SERVICE_UNAVAILABLE, reason));
+    }
+    call.require_serving_and_authorized("the server has no leader, so it does not know yet which state is committed")?;
+    upload.protect_connection();
+    Ok(())
+}
+
 /// Takes a snapshot that includes all transactions applied so far, and opens its file.
 pub(super) fn take_snapshot(context: &AdminContext) -> Result<SnapshotFile, Rejection> {
-    let zxid = request_and_wait(context)?;
+    open_snapshot(context, request_and_wait(context)?)
+}
+
+pub(super) fn open_snapshot(context: &AdminContext, zxid: Zxid) -> Result<SnapshotFile, Rejection> {
     let path = context.server.data.dir.join(snapshot_name(zxid));
     let read_error = |error: std::io::Error| {
         Rejection::new(Status::INTERNAL_SERVER_ERROR, format!("cannot read the snapshot: {}: {error}", path.display()))

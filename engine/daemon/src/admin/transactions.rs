@@ -4,7 +4,9 @@
 use super::call::Call;
 use super::http::{Body, Response, Status, Upload};
 use super::rejection::{Rejection, lock_or_reject};
+use super::snapshot::admit_download;
 use super::temp_directory::TempDirectory;
+use ringkeeper_core::frontend::AuditOutcome;
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_offline::Directories;
 use ringkeeper_offline::backup::{self, FramesHeader, LogExport};
@@ -23,14 +25,7 @@ const TEMP_DIR: &str = "transactions.tmp";
 /// is short, only the first ones are sent; the header `last_zxid` says how far they go.
 pub(super) fn handle(call: Call<'_>, upload: &Upload<'_>) -> Result<Response, Rejection> {
     let context = call.context;
-    if !context.settings.snapshots {
-        let reason = "transaction downloads and snapshots over HTTP are disabled (admin.snapshot.enabled=false)";
-        return Err(Rejection::new(Status::SERVICE_UNAVAILABLE, reason));
-    }
-    call.require_serving_and_authorized(
-        "the server has no leader, so it does not know which transactions are committed",
-    )?;
-    upload.protect_connection();
+    admit_download(call, upload)?;
     let after = call.request.argument("after").and_then(parse_zxid).ok_or_else(|| {
         Rejection::new(
             Status::BAD_REQUEST,
@@ -46,7 +41,8 @@ pub(super) fn handle(call: Call<'_>, upload: &Upload<'_>) -> Result<Response, Re
     if call.request.argument("prefer_snapshot") == Some("true")
         && after == Zxid::ZERO
         && context.snapshot_limit.allows(Instant::now())
-        && let Ok(Some(ensemble)) = backup::ensemble_if_snapshot_exists(&server_dirs)
+        && let Ok((ensemble, snapshots)) = backup::stored_snapshots(&server_dirs)
+        && !snapshots.is_empty()
     {
         let rejection = Rejection::new(Status::GONE, "the server has a snapshot: download one first");
         return Err(Rejection { header: Some(ensemble_header(ensemble)), ..rejection });
@@ -60,11 +56,13 @@ pub(super) fn handle(call: Call<'_>, upload: &Upload<'_>) -> Result<Response, Re
         let path = temp_dir.path().join(backup::file_name(file_header));
         // An open file can be read to its end, even after it is removed.
         let file = open_without_read_ahead(&path).map_err(|error| file_error("cannot open", &path, error))?;
+        call.audit_download("/", AuditOutcome::Success);
         Body::File(file, file_header.file_length())
     };
     tracing::info!(
         target: LOG_TARGET,
         peer = %call.caller.addr,
+        user = call.user_name(),
         after = %file_header.prev,
         through = %file_header.last,
         "transactions sent by the admin server"
@@ -102,7 +100,7 @@ fn file_error(failure: &str, path: &Path, cause: io::Error) -> Rejection {
 }
 
 /// Parses a zxid: `0x100000005`, or a decimal number.
-fn parse_zxid(text: &str) -> Option<Zxid> {
+pub(super) fn parse_zxid(text: &str) -> Option<Zxid> {
     let parsed = match text.strip_prefix("0x") {
         Some(hex) => u64::from_str_radix(hex, 16),
         None => text.parse(),

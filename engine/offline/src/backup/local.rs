@@ -15,6 +15,7 @@ use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::disk::{Disk as _, READ_BYTES, ViewDisk};
 use ringkeeper_txnlog::error::OpenError;
 use ringkeeper_txnlog::recovery::{Dirs, Ignore, Recovery};
+use ringkeeper_txnlog::snapshot::snapshot_name;
 use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -124,9 +125,9 @@ impl Source for LocalSource<'_> {
     }
 
     fn first_transactions(&mut self, each: &mut dyn FnMut(&Frame<'_>) -> bool) -> anyhow::Result<Fetched> {
-        match ensemble_if_snapshot_exists(self.from)? {
-            Some(ensemble) => Ok(Fetched { ensemble: Some(ensemble), reach: Reach::Gone }),
-            None => self.transactions(Zxid::ZERO, each),
+        match stored_snapshots(self.from)? {
+            (_, snapshots) if snapshots.is_empty() => self.transactions(Zxid::ZERO, each),
+            (ensemble, _) => Ok(Fetched { ensemble: Some(ensemble), reach: Reach::Gone }),
         }
     }
 
@@ -149,12 +150,11 @@ impl Source for LocalSource<'_> {
     }
 
     fn snapshot(&mut self, after: Zxid, to: &BackupDir) -> anyhow::Result<Zxid> {
-        let list =
-            |recovery: &mut Recovery| Ok(recovery.snapshots().map(|(name, zxid)| (name.to_owned(), zxid)).collect());
-        let snapshots: Vec<(String, Zxid)> = with_log(self.from, list)?;
+        let (_, snapshots) = stored_snapshots(self.from)?;
         let mut error = NoNewerSnapshot(format!("{} has no snapshot after {after}", self.from.data.display())).into();
         // If the newest one is corrupt, the log also continues from an older one.
-        for (name, zxid) in snapshots.into_iter().rev().take_while(|(_, zxid)| *zxid > after) {
+        for zxid in snapshots.into_iter().rev().take_while(|zxid| *zxid > after) {
+            let name = snapshot_name(zxid);
             let path = self.from.data.join(&name);
             let copy = |target: &mut dyn io::Write| {
                 let (file, mut buf) = (ViewDisk::new(&self.from.data).open(&name)?, vec![0; READ_BYTES]);
@@ -174,9 +174,9 @@ impl Source for LocalSource<'_> {
     }
 }
 
-/// Returns the server's ensemble ID if it has a snapshot. See [`Source::first_transactions`].
-pub fn ensemble_if_snapshot_exists(from: &Directories) -> anyhow::Result<Option<u64>> {
-    with_log(from, |recovery| Ok(recovery.snapshots().next().map(|_| recovery.epochs().ensemble)))
+/// Returns the server's ensemble ID, and its snapshots, oldest first.
+pub fn stored_snapshots(from: &Directories) -> anyhow::Result<(u64, Vec<Zxid>)> {
+    with_log(from, |recovery| Ok((recovery.epochs().ensemble, recovery.snapshots().map(|(_, zxid)| zxid).collect())))
 }
 
 /// Explains why a running server has no current heartbeat. The text follows the words "the server".

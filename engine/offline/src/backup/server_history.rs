@@ -216,7 +216,8 @@ impl ServerHistory {
     }
 }
 
-fn too_old(oldest: Zxid, wall: Option<WallMs>) -> anyhow::Error {
+/// Returns the error for a state that precedes a server's history.
+pub fn too_old(oldest: Zxid, wall: Option<WallMs>) -> anyhow::Error {
     let time = wall.map(|wall| format!(" of {}", utc_time(wall))).unwrap_or_default();
     anyhow::anyhow!(
         "the server's files do not reach back that far: their oldest state is {oldest}{time}. Pass that zxid to \

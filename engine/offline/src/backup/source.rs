@@ -74,6 +74,12 @@ pub trait Source {
         false
     }
 
+    /// Returns the snapshots that the server has stored, oldest first, if the backup is a copy of its history. Such a
+    /// backup begins as early as possible, and [`Source::snapshot`] adds the oldest snapshot that qualifies.
+    fn history(&self) -> Option<&[Zxid]> {
+        None
+    }
+
     /// Passes the committed transactions after a zxid to `each`, in order and once each, until it returns false.
     fn transactions(&mut self, after: Zxid, each: &mut dyn FnMut(&Frame<'_>) -> bool) -> anyhow::Result<Fetched>;
 

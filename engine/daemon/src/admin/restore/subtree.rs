@@ -15,14 +15,13 @@ use crate::internal_session::{InternalSession, InternalSessionError};
 use ringkeeper_config::keys;
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::frame::{LEVEL_SUBTREE_RESTORE, MAX_LEN};
-use ringkeeper_core::frontend::{AuditOutcome, AuditRecord};
-use ringkeeper_core::ids::{SessionId, Zxid};
+use ringkeeper_core::frontend::AuditOutcome;
+use ringkeeper_core::ids::Zxid;
 use ringkeeper_core::jute;
 use ringkeeper_core::listing::{ENTRY, Slice, path_work};
 use ringkeeper_core::subtree::{Znode, child_path, is_within};
 use ringkeeper_core::tree::{ChildCursor, Tree, path};
 use ringkeeper_core::work::{self, Budget};
-use ringkeeper_host::clock;
 use ringkeeper_offline::Directories;
 use ringkeeper_offline::reserve::Reserve;
 use ringkeeper_offline::subtree_file::SubtreeWriter;
@@ -51,9 +50,7 @@ pub(in crate::admin) fn handle(name: &str, call: Call<'_>, upload: &mut Upload<'
         upload.save(&mut body).map_err(|error| Rejection::new(Status::BAD_REQUEST, error))?;
     }
     // A follower must show the latest writes, and the latest format level.
-    let mut session = call.open_session().map_err(explain)?;
-    session.send(&jute::Request::Sync { path: Some("/".into()) }).map_err(explain)?;
-    let zxid = Zxid(session.reply(|| "sync".to_owned()).map_err(explain)?.zxid.cast_unsigned());
+    let (mut session, zxid) = call.open_synced_session().map_err(explain)?;
     let reader = context.executors.reader("subtree restore", READ_TIMEOUT);
     if reader.read(|_, tree, _| tree.admissions().level()).ok_or(StatusError::Unresponsive)? < LEVEL_SUBTREE_RESTORE {
         let reason = "restoring a subtree needs format level 2: run `ringkeeper members finalize` as the super \
@@ -72,24 +69,13 @@ pub(in crate::admin) fn handle(name: &str, call: Call<'_>, upload: &mut Upload<'
         }
         info!(peer = %call.caller.addr, user = call.user_name(), path = root, "downloading a subtree");
         let response = download(call, reader, root, zxid);
-        audit_download(call, root, if response.is_ok() { AuditOutcome::Success } else { AuditOutcome::Failure });
+        call.audit_download(root, if response.is_ok() { AuditOutcome::Success } else { AuditOutcome::Failure });
         return response;
     }
     let batches = split(&body, root).ok_or_else(|| Rejection::new(Status::BAD_REQUEST, "invalid batch of znodes"))?;
     info!(peer = %call.caller.addr, user = call.user_name(), path = root, batches = batches.len(), "restoring a subtree");
     let last_zxid = apply(&mut session, &batches).map_err(explain)?;
     Ok(command_io::response(name, Status::OK, None, json!({"last_zxid": last_zxid})))
-}
-
-/// Records a download, although it changes nothing: it bypasses all ACLs, also with `admin.snapshot.enabled=false`.
-fn audit_download(call: Call<'_>, root: &str, outcome: AuditOutcome) {
-    let Some(log) = &call.context.server.audit else { return };
-    let (client, path) = (Some((call.audited_identities().into(), call.caller.addr)), Some(root.into()));
-    let (session, operation) = (SessionId::NONE, "downloadPath");
-    log.write(
-        clock::wall(),
-        vec![AuditRecord { session, client, operation, path, node_type: None, acl: None, outcome }],
-    );
 }
 
 /// Returns the batches of a body; `None` if it is truncated, or one is for another path.

@@ -40,7 +40,10 @@ impl Run<'_> {
             after = chain_end;
         }
         if reach == Reach::Gone {
-            reach = self.begin_chain(after)?;
+            reach = match self.source.history().map(Vec::from) {
+                Some(snapshots) => self.begin_oldest_chain(after, &snapshots)?,
+                None => self.begin_chain(after)?,
+            };
         }
         Ok(reach == Reach::Continues)
     }
@@ -67,6 +70,20 @@ impl Run<'_> {
             self.fetch(Zxid(zxid.0 - 1), None)?;
         }
         Ok(reach)
+    }
+
+    /// As [`Run::begin_chain`], from the oldest of the server's `snapshots` that its log continues. The log is fetched
+    /// first: if the server purges that snapshot meanwhile, the same transactions continue the next one.
+    fn begin_oldest_chain(&mut self, mut after: Zxid, snapshots: &[Zxid]) -> anyhow::Result<Reach> {
+        for &base in &snapshots[snapshots.partition_point(|base| *base <= after)..] {
+            if self.anchor.is_some_and(|anchor| anchor.span.last >= base) || self.fetch(base, None)? != Reach::Gone {
+                break;
+            }
+            (self.warn)(format!("skipped the server's snapshot at {base}: the log after it is purged or corrupt"));
+            after = base;
+        }
+        let zxid = self.source.snapshot(after, &self.dir)?;
+        self.record_snapshot(zxid).map(|()| Reach::Continues)
     }
 
     /// Adds a file with the transactions after `after`. With an anchor, the server must have the same transaction

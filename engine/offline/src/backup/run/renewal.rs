@@ -25,6 +25,8 @@ impl Run<'_> {
         let chain = self.inventory.newest_chain();
         let Sizes { snapshot: snapshot_bytes, log: log_bytes } = self.sizes;
         let is_long = log_bytes > snapshot_bytes.max(SMALL_LOG_BYTES) || chain.spans.len() > MAX_CHAIN_FILES;
+        // A copy of the history is kept for its oldest states, and is never pruned.
+        let is_long = is_long && self.source.history().is_none();
         if self.result.snapshot.is_some() || (!is_long && !self.is_unverified) {
             return Ok(());
         }

@@ -24,8 +24,17 @@ use std::time::Duration;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 const CHUNK_BYTES: usize = 256 << 10;
 /// Commands that need credentials, or show more with them. No other request carries them.
-const AUTHENTICATED_COMMANDS: [&str; 8] =
-    ["hot_paths", "log", "restore", "restore_path", "slow_requests", "snapshot", "takeover", "transactions"];
+const AUTHENTICATED_COMMANDS: [&str; 9] = [
+    "hot_paths",
+    "log",
+    "restore",
+    "restore_path",
+    "slow_requests",
+    "snapshot",
+    "stored_snapshots",
+    "takeover",
+    "transactions",
+];
 /// A command that no server has. Ringkeeper and ZooKeeper reject it at once and in the same form, even while they are
 /// starting or overloaded.
 const PROBE_COMMAND: &str = "identify";

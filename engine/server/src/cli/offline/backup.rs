@@ -120,12 +120,10 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
 }
 
 fn take_local_backup(from: &Directories, to: &Path, keep_from: Option<WallMs>) -> anyhow::Result<BackupResult> {
-    // A run by root must not leave files that the next scheduled run, as the server's user, cannot read.
-    let needs_chown = is_root() && non_root_owner(to).is_some_and(|owner| non_root_owner(&from.data) == Some(owner));
-    let existing: Option<HashSet<String>> = needs_chown.then(|| names(to)).transpose()?.map(HashSet::from_iter);
     let (result, omitted) = with_progress("transactions:", |progress| {
         let mut source = LocalSource { from, progress, omitted: None };
-        (take_backup(&mut source, to, keep_from), source.omitted)
+        let is_servers = non_root_owner(to) == non_root_owner(&from.data);
+        (keeping_owner(to, is_servers, || take_backup(&mut source, to, keep_from)), source.omitted)
     });
     if let Some(end) = omitted {
         eprintln!("warning: {}", end.describe_omitted());
@@ -134,6 +132,19 @@ fn take_local_backup(from: &Directories, to: &Path, keep_from: Option<WallMs>) -
     for gap in from.log_gaps(false).into_iter().flatten().filter(|gap| gap.is_corruption && result.is_ok()) {
         eprintln!("warning: skipped a corrupt log file, which a later snapshot covers: {}", gap.description);
     }
+    result
+}
+
+/// Calls `run`, and gives its new files to the owner of the backup, if that user `may_read` the data. A run by root
+/// must not leave files that the next scheduled run cannot read.
+pub(super) fn keeping_owner(
+    to: &Path,
+    may_read: bool,
+    run: impl FnOnce() -> anyhow::Result<BackupResult>,
+) -> anyhow::Result<BackupResult> {
+    let needs_chown = may_read && is_root() && non_root_owner(to).is_some();
+    let existing: Option<HashSet<String>> = needs_chown.then(|| names(to)).transpose()?.map(HashSet::from_iter);
+    let result = run();
     if let Some(existing) = existing
         && to.exists()
     {

@@ -13,8 +13,8 @@ use std::io::Write;
 use std::path::Path;
 
 pub(super) const MIB: u64 = 1 << 20;
-/// HTTP status of a server whose log does not go back far enough.
-const GONE: u16 = 410;
+/// HTTP status of a server that no longer has the requested transactions or snapshot.
+pub(super) const GONE: u16 = 410;
 /// HTTP status of a server that has sent a snapshot too recently.
 pub(super) const TOO_MANY_REQUESTS: u16 = 429;
 

@@ -1,7 +1,8 @@
 //! `ringkeeper restore --server`: replaces the state of a running ensemble, through its admin server.
 
-use super::backup_snapshot::{Snapshot, build_snapshot, create_scratch_dir, extend_and_build_snapshot};
+use super::backup_snapshot::{Snapshot, build_snapshot, create_scratch_dir};
 use super::download::MIB;
+use super::extend::read_or_extend;
 use super::output::print_result;
 use super::plan::{Difference, Plan, needs_confirmation, print_and_confirm};
 use super::restore::Arguments;
@@ -13,7 +14,7 @@ use anyhow::Context as _;
 use ringkeeper_core::ids::{WallMs, Zxid};
 use ringkeeper_core::tree::Tree;
 use ringkeeper_offline::Directories;
-use ringkeeper_offline::backup::{BackupTooShort, Target};
+use ringkeeper_offline::backup::Target;
 use ringkeeper_offline::source::{read_snapshot, write_snapshot};
 use serde_json::{Value, json};
 use std::fs::File;
@@ -32,12 +33,8 @@ pub(super) fn restore(server: &Address, arguments: &Arguments, target: Target) -
     let (scratch, unmarked);
     let mut snapshot = if from.is_dir() {
         scratch = create_scratch_dir("ringkeeper-restore")?;
-        match build_snapshot(from, target, scratch.path()) {
-            Err(error) if error.is::<BackupTooShort>() => {
-                extend_and_build_snapshot(server, from, target, scratch.path())?
-            }
-            result => result?,
-        }
+        read_or_extend(server, from, target, |target| build_snapshot(from, target, scratch.path()))
+            .context("nothing was changed")?
     } else {
         anyhow::ensure!(
             target == Target::Newest,

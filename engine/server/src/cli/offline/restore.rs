@@ -1,6 +1,7 @@
 //! `ringkeeper restore`: chooses the kind of restore from the command line, and restores into a new directory.
 
 use super::flags::{JSON_HELP, TARGET_HELP, TARGET_LOG_HELP, parse_zxid};
+use super::history;
 use super::inspect_backup::{list, list_changes, list_server, verify, warn_of_corrupt_files};
 use super::locate;
 use super::output::{print_result, written_directories};
@@ -17,7 +18,7 @@ use crate::cli::progress::with_progress;
 use clap::{ArgGroup, Args};
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_offline::Directories;
-use ringkeeper_offline::backup::{self, BackupDir, Restored, Target};
+use ringkeeper_offline::backup::{self, BackupDir, LogSource, Restored, Target};
 use ringkeeper_offline::describe::utc_time;
 use ringkeeper_offline::source::{epoch_after_restore, read_snapshot};
 use ringkeeper_offline::subtree_file::is_subtree_file;
@@ -27,11 +28,12 @@ use std::process::ExitCode;
 
 const EXAMPLES: &str = "\
 Examples:
+  Undo one application's mistake from a server's history: find the zxid before it, and restore that state:
+    ringkeeper restore --server zk1:8080 --list --path /app
+    ringkeeper restore --server zk1:8080 --to-zxid 0x100000a17 --path /app
   List the states that can be restored from a backup, or with --path from a server's own files:
     ringkeeper restore /backup/ringkeeper --list
     ringkeeper restore /etc/ringkeeper/zoo.cfg --list
-  Find the deletion or overwrite to undo, and the zxid before it:
-    ringkeeper restore /etc/ringkeeper/zoo.cfg --list --path /app
   Prove that the backup can be restored:
     ringkeeper restore /backup/ringkeeper --verify
   Restore the newest state into the empty directories of a server's configuration, or a snapshot into a directory:
@@ -47,6 +49,7 @@ Examples:
     ringkeeper restore --server http://zk1:8080 --auth digest:super:secret --from /backup/today.snap
     ringkeeper restore --server http://zk1:8080 --from /backup/ringkeeper --to-time 2026-11-26T12:00:00Z
   Undo one application's mistake, from a server's own files:
+    ringkeeper restore /etc/ringkeeper/zoo.cfg --list --path /app
     ringkeeper restore --server zk1:8080 --from /etc/ringkeeper/zoo.cfg --to-time 2026-11-26T12:00:00Z --path /app
 
 Before it changes anything, the command prints a plan to standard error: the target state, the transactions that are
@@ -54,14 +57,16 @@ undone, and the znodes and sessions that are removed or recreated. At a terminal
 current state of a running ensemble is saved next to the `--from` path, so that you can undo a mistake.
 
 `--to-time` chooses the point that agrees with the most transaction timestamps, so one wrong clock does not mislead
-it. For a time after the end of the backup, the newer transactions are fetched from the server; a restore into a
-directory fails in that case.
+it. For a time or zxid after the end of the backup, the newer transactions are fetched from the server; a restore into
+a directory fails in that case.
 
 Without `--path`, a running ensemble can only be rolled back: the snapshot must have no later zxid. Sessions created
 after the snapshot are closed, and watches notify clients of the differences.
 
 With `--path`, missing znodes are recreated and changed ones reverted. Nothing is deleted, no session is changed, and
 the current subtree is saved in the working directory. The source may belong to another ensemble or to ZooKeeper.
+Without `--from`, it is the history of `--server`, which `--path` and `--list` copy to a directory `restore-history.*`
+in the working directory. Later commands add only new transactions. The copy has all data: delete it afterwards.
 
 A restored directory belongs to a new ensemble. Start one server on it, either standalone, or once with `--bootstrap
 true` together with servers that have empty directories. Servers of the old ensemble reject it because its ensemble
@@ -71,7 +76,9 @@ Exit status: 0 restored or verified, 1 failed, 2 invalid command line.";
 /// Restore a backup to a point in time, into a new data directory or a running ensemble
 #[derive(Args)]
 #[command(after_help = EXAMPLES, group = ArgGroup::new("files").multiple(true))]
-#[command(group = ArgGroup::new("use-of-path").multiple(true))]
+#[command(group = ArgGroup::new("use-of-path").multiple(true).args(["server", "from", "list"]))]
+#[command(group = ArgGroup::new("state-of-path").multiple(true).args(["from", "list", "to_zxid", "to_time"]))]
+#[command(group = ArgGroup::new("source").multiple(true).args(["backup", "from"]))]
 pub(in crate::cli) struct Arguments {
     /// Backup directory, snapshot file, or zoo.cfg or dataDir of a server that does not start
     #[arg(value_name = "BACKUP_DIR|SNAPSHOT|DATA_DIR", required_unless_present = "server", conflicts_with = "server")]
@@ -83,18 +90,18 @@ pub(in crate::cli) struct Arguments {
     #[arg(long, value_name = "DIR", conflicts_with = "server", help = TARGET_LOG_HELP)]
     log_dir: Option<PathBuf>,
     /// dataLogDir of the server whose dataDir is the source [default: that dataDir]
-    #[arg(long, value_name = "DIR", requires = "files")]
+    #[arg(long, value_name = "DIR", requires = "files", requires = "source")]
     pub(super) from_log_dir: Option<PathBuf>,
     #[command(flatten)]
     remote: Remote,
     /// Snapshot or backup directory to restore into the running ensemble; with `--path`, also a server's zoo.cfg or
-    /// dataDir
-    #[arg(long, value_name = "SNAPSHOT|BACKUP_DIR", requires = "server", group = "use-of-path")]
+    /// dataDir [default with `--path` or `--list`: the history of `--server`]
+    #[arg(long, value_name = "SNAPSHOT|BACKUP_DIR", requires = "server")]
     pub(super) from: Option<PathBuf>,
     /// With `--server`: restore only this znode and those below it; with `--list`: show their last deletions and
     /// overwrites
     #[arg(long, value_name = "ZNODE", value_parser = subtree::parse_path, requires = "use-of-path")]
-    #[arg(conflicts_with_all = ["data-dir", "verify"], group = "files")]
+    #[arg(conflicts_with_all = ["data-dir", "verify"], group = "files", requires = "state-of-path")]
     path: Option<String>,
     /// With `--server`: do not save the current state first
     #[arg(long, requires = "server")]
@@ -107,7 +114,7 @@ pub(in crate::cli) struct Arguments {
     #[arg(long, value_name = "TIME", value_parser = time::parse)]
     to_time: Option<ParsedTime>,
     /// Only list the states that can be restored
-    #[arg(long, group = "use-of-path")]
+    #[arg(long)]
     list: bool,
     /// Only check every checksum, replay all transactions, and compare the digests
     #[arg(long, conflicts_with_all = ["data-dir", "server", "list", "to_zxid", "to_time"])]
@@ -129,6 +136,14 @@ fn find_empty_destination(arguments: &Arguments) -> anyhow::Result<Directories> 
 
 pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let source = arguments.from.as_ref().or(arguments.backup.as_ref());
+    if arguments.list && source.is_none() {
+        let server = arguments.remote.address()?.expect("clap requires a source or a server");
+        let copy = BackupDir::open(&history::copy(&server, Target::Newest)?)?;
+        return match &arguments.path {
+            Some(path) => list_changes(&LogSource::Backup(copy), path, arguments.json),
+            None => list(&copy, arguments.json),
+        };
+    }
     if let Some(file) = source.filter(|file| arguments.path.is_none() && is_subtree_file(file)) {
         anyhow::bail!("{} has only one subtree: restore it with --server, --from and --path", file.display());
     }

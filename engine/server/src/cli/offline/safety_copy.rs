@@ -2,8 +2,9 @@
 //!
 //! The ensemble stays available during a restore, so no copy has the writes that arrive during the upload.
 
-use super::backup_snapshot::{build_snapshot, create_scratch_dir, extend_backup};
+use super::backup_snapshot::{build_snapshot, create_scratch_dir};
 use super::download::{RemoteSource, TOO_MANY_REQUESTS, receive};
+use super::extend::extend_backup;
 use super::snapshot_file::save_snapshot;
 use crate::cli::admin_client::Address;
 use anyhow::Context as _;

@@ -1,5 +1,7 @@
 //! `ringkeeper restore --path`: restores one subtree into a running ensemble, through its admin server.
 
+use super::extend::{read_current, read_or_extend};
+use super::history;
 use super::output::{display_absolute, print_result};
 use super::plan::{needs_confirmation, print_and_confirm};
 use super::restore::Arguments;
@@ -48,10 +50,13 @@ struct Current {
 }
 
 pub(super) fn restore(server: &Address, arguments: &Arguments, target: Target, path: &str) -> anyhow::Result<ExitCode> {
-    let from = arguments.from.as_deref().context("no source: pass --from")?;
     // This small request also checks the permission and the format level, before a large source is read.
     let quotas = fetch(server, &command(QUOTAS), QUOTAS).context(UNCHANGED)?.subtree;
-    let mut source = subtree_source::read(from, arguments.from_log_dir.as_deref(), target, path).context(UNCHANGED)?;
+    let from = &arguments.from.clone().map_or_else(|| history::copy(server, target), Ok).context(UNCHANGED)?;
+    let read = |target| subtree_source::read(from, arguments.from_log_dir.as_deref(), target, path);
+    let read =
+        if arguments.from.is_some() { read_or_extend(server, from, target, read) } else { read_current(target, read) };
+    let mut source = read.context(UNCHANGED)?;
     let current = confirm(server, &mut source, &quotas, path, arguments.yes)?;
     let plan = Plan::new(&source.subtree, &current.subtree);
     let saves = !arguments.no_safety_copy && plan.change_count() > 0 && current.subtree.get(path).is_some();
