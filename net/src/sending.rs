@@ -12,6 +12,8 @@ const MAX_SEND_BYTES: usize = 2 << 20;
 const ENCRYPT_CHUNK_BYTES: usize = 64 << 10;
 /// Maximum bytes of new output that are encrypted immediately. The rest is queued as plaintext.
 const MAX_EAGER_ENCRYPT_BYTES: usize = 4 * ENCRYPT_CHUNK_BYTES;
+/// Cost of encrypting one short TLS record.
+const RECORD_WORK: Work = 300;
 
 impl Sockets {
     /// Sends the first part of `frames`, and queues the rest. The buffer may be taken.
@@ -60,11 +62,11 @@ impl Sockets {
                     let plain = unsent.unencrypted.front(ENCRYPT_CHUNK_BYTES);
                     let wire = &mut *self.wire.borrow_mut();
                     let plain_len = plain.len();
-                    session.encrypt(plain, wire);
+                    let messages = session.encrypt(plain, wire);
                     unsent.unencrypted.consume(plain_len);
                     unsent.sendable.append_copy(wire);
                     wire.clear();
-                    work += work::bytes(plain_len);
+                    work += work::bytes(plain_len) + messages * RECORD_WORK;
                 }
                 let chunk = unsent.sendable.front(MAX_SEND_BYTES);
                 let offered = chunk.len();

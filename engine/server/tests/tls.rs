@@ -1,14 +1,14 @@
 //! Tests TLS for clients: accepted certificates and their identities, messages about refused clients, and certificates
 //! that change while the server runs.
 
-use crate::support::client::{Client, Conn, ConnectError, Fault, get_body};
+use crate::support::client::{Client, Conn, ConnectError, Fault, get_body, set_body};
 use crate::support::pki::{CertificateAuthority, Identity, TlsFiles};
 use crate::support::ports::free_port;
 use crate::support::program::{ProgramOutput, command, run, run_with};
 use crate::support::server::{
     Server, Settings, Target, ZOOKEEPER_CLASS_PATH, java, kill_with_parent, ringkeeper_binary,
 };
-use crate::support::wire::{Acl, ConnectRequest, op};
+use crate::support::wire::{Acl, ConnectRequest, Enc, op, request};
 use crate::support::{TIMEOUT, wait_for, wait_until};
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -78,6 +78,49 @@ fn clients_with_certificates_work_as_any_others() {
         let identity = secure.tls_files.ca.issue("app");
         (0..20).for_each(|_| drop(secure.tls_files.ca.connect(secure.addr, Some(&identity)).unwrap()));
         wait_until("nobody is left but who asks", || secure.server.metric("num_alive_connections") == 1);
+    }
+}
+
+/// kazoo and the C client poll their socket before each message, so they would miss a second one in a record.
+#[test]
+fn no_record_has_bytes_of_two_messages() {
+    for (cores, is_unified) in [("0", false), ("2", true)] {
+        let secure = TlsServer::start(&[("client.cores", cores), ("client.portUnification", "true")]);
+        let (ca, addr) = (&secure.tls_files.ca, if is_unified { secure.server.addr() } else { secure.addr });
+        let mut owner = secure.client("app");
+        for (path, len) in [("/small", 1), ("/medium", 16_350), ("/large", 700_000)] {
+            owner.create(path, &vec![7; len], 0).unwrap();
+        }
+        let mut stream = ca.connect(addr, Some(&ca.issue("app"))).unwrap();
+        // The replies are too long for the socket, so most of them are queued.
+        let paths = ["/small", "/small", "/medium", "/small", "/large"].repeat(30);
+        let mut requests = ConnectRequest::default().framed();
+        requests.extend(request(1, op::GET_DATA, &Enc::new().str("/small").bool(true).0));
+        requests.extend(request(2, op::SET_DATA, &set_body("/small", b"x").0));
+        requests.extend(paths.iter().zip(3..).flat_map(|(path, xid)| request(xid, op::GET_DATA, &get_body(path).0)));
+        stream.write_all(&requests).unwrap();
+
+        // The handshake, two replies and an event come first.
+        let (mut message, mut missing) = (Vec::new(), 4 + paths.len());
+        while missing > 0 {
+            let mut record = vec![0; 5];
+            stream.sock.read_exact(&mut record).unwrap();
+            record.resize(5 + usize::from(u16::from_be_bytes([record[3], record[4]])), 0);
+            stream.sock.read_exact(&mut record[5..]).unwrap();
+            let (mut rest, at) = (&record[..], message.len());
+            while !rest.is_empty() {
+                stream.conn.read_tls(&mut rest).unwrap();
+            }
+            message.resize(at + stream.conn.process_new_packets().unwrap().plaintext_bytes_to_read(), 0);
+            stream.conn.reader().read_exact(&mut message[at..]).unwrap();
+            let Some(len) = message.first_chunk().map(|prefix| 4 + u32::from_be_bytes(*prefix) as usize) else {
+                continue;
+            };
+            assert!(message.len() <= len, "a record continues into the next message, with {missing} to come");
+            if message.len() == len {
+                (message, missing) = (Vec::new(), missing - 1);
+            }
+        }
     }
 }
 

@@ -14,8 +14,6 @@ use std::time::Duration;
 /// Extra capacity that a plaintext buffer needs beyond the length of the received bytes, which may complete a record
 /// whose first part is buffered.
 pub(crate) const RECORD_BYTES: usize = 18 << 10;
-/// Bytes that are encrypted at a time, so that a long reply needs no second buffer of its length.
-const ENCRYPT_CHUNK_BYTES: usize = 64 << 10;
 
 /// TLS session of one connection.
 pub(crate) struct Session {
@@ -23,6 +21,34 @@ pub(crate) struct Session {
     /// `None` once the completion of the handshake has been reported.
     handshake_permit: Option<HandshakePermit>,
     config: TlsConfig,
+    position: MessagePosition,
+}
+
+/// Position in a stream of length-prefixed messages, which may be cut anywhere. The response to a four-letter word is
+/// text, and counts as one long message.
+#[derive(Default)]
+struct MessagePosition {
+    /// Bytes of the current message's length prefix that have passed.
+    prefix_len: u8,
+    /// Bytes that are left of its body, once the prefix is complete.
+    remaining: u32,
+}
+
+impl MessagePosition {
+    /// Advances to the end of the current message, or of `bytes`. Returns the number of bytes passed.
+    fn advance(&mut self, bytes: &[u8]) -> usize {
+        let prefix = &bytes[..bytes.len().min(usize::from(4 - self.prefix_len))];
+        for byte in prefix {
+            self.remaining = self.remaining << 8 | u32::from(*byte);
+            self.prefix_len += 1;
+        }
+        let body_len = (bytes.len() - prefix.len()).min(self.remaining as usize);
+        self.remaining -= body_len as u32;
+        if self.prefix_len == 4 && self.remaining == 0 {
+            self.prefix_len = 0;
+        }
+        prefix.len() + body_len
+    }
 }
 
 impl fmt::Debug for Session {
@@ -61,7 +87,7 @@ impl Session {
     pub(super) fn new(mut conn: Connection, permit: HandshakePermit, config: TlsConfig) -> Session {
         // Unsent output is counted and limited where it waits for the socket.
         conn.set_buffer_limit(None);
-        Session { conn, handshake_permit: Some(permit), config }
+        Session { conn, handshake_permit: Some(permit), config, position: MessagePosition::default() }
     }
 
     /// Decrypts `wire`, the bytes received from the socket, into `plain`, which must be [`RECORD_BYTES`]
@@ -85,12 +111,20 @@ impl Session {
         Ok(plaintext)
     }
 
-    /// Encrypts `plain`, and appends it to `wire`.
-    pub(crate) fn encrypt(&mut self, plain: &[u8], wire: &mut Vec<u8>) {
-        for part in plain.chunks(ENCRYPT_CHUNK_BYTES) {
-            self.conn.writer().write_all(part).expect("the session has no buffer limit");
+    /// Encrypts the next bytes for a client, and appends them to `wire`. Returns the number of messages that they
+    /// belong to.
+    ///
+    /// Each message begins a record, as in ZooKeeper. kazoo and the C client poll their socket before each message, so
+    /// they would not notice one that their TLS library has already decrypted with the previous one.
+    pub(crate) fn encrypt(&mut self, mut plain: &[u8], wire: &mut Vec<u8>) -> u64 {
+        let mut messages = 0;
+        while !plain.is_empty() {
+            let (message, rest) = plain.split_at(self.position.advance(plain));
+            self.conn.writer().write_all(message).expect("the session has no buffer limit");
             self.take_output(wire);
+            (plain, messages) = (rest, messages + 1);
         }
+        messages
     }
 
     /// Encrypts these bytes, in as few records as possible. [`Session::send`] sends them.
@@ -164,5 +198,28 @@ impl Session {
 
     fn certificate(&self) -> Option<&CertificateDer<'static>> {
         self.conn.peer_certificates().and_then(|chain| chain.first())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ends_of_messages_are_found_wherever_the_stream_is_cut() {
+        let frame = |len: u32| [&len.to_be_bytes()[..], &vec![1; len as usize]].concat();
+        let stream = [3, 0, 260, 1].map(frame).concat();
+        for step in 1..=stream.len() {
+            let (mut position, mut ends) = (MessagePosition::default(), vec![0]);
+            for mut chunk in stream.chunks(step) {
+                while !chunk.is_empty() {
+                    let len = position.advance(chunk);
+                    ends.push(ends[ends.len() - 1] + len);
+                    chunk = &chunk[len..];
+                }
+            }
+            let expected = (0..=stream.len()).filter(|at| at % step == 0 || [7, 11, 275, 280].contains(at));
+            assert_eq!(ends, Vec::from_iter(expected), "chunks of {step}");
+        }
     }
 }
