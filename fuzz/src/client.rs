@@ -6,6 +6,7 @@
 
 use crate::script;
 use crate::simulated::{self, Rng, Server};
+use ringkeeper_core::authentication::Authentication;
 use ringkeeper_core::frontend::FrontendConfig;
 use ringkeeper_core::ids::ConnId;
 use ringkeeper_core::jute::arbitrary::{Parts, Source, fuzz_one};
@@ -104,14 +105,13 @@ fn start(options: u8) -> Server {
     let sasl = has(WITH_SASL).then(|| Sasl {
         mechanism: Box::new(DigestMd5::new([("user".to_owned(), "secret".to_owned())])),
         names: NameRules::default(),
-        super_users: Vec::new(),
         any_user: None,
         allow_failed: true,
         secret: [7; 32],
     });
     let default = FrontendConfig::default();
     let frontend = FrontendConfig {
-        sasl: sasl.map(Arc::new),
+        authentication: Authentication { sasl: sasl.map(Arc::new), ..Authentication::default() },
         clickhouse: default.clickhouse.clone().filter(|_| !has(WITHOUT_CLICKHOUSE)),
         upgrade_sessions: true,
         ensemble_names: Some(vec!["ensemble".to_owned()]),

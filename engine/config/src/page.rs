@@ -111,8 +111,10 @@ password setting. A line that is not of the form `name=value` is reported only b
 ## Reloading
 
 On SIGHUP, the server reloads its configuration. Settings marked *Live* in the tables take effect immediately; the others
-require a restart. The server logs each changed setting, and whether it was applied. If the new configuration has errors,
-nothing changes. A lowered limit does not remove existing connections, sessions or watches.
+require a restart. The server logs each changed setting, and whether it was applied. `ringkeeper status` names the
+settings that await a restart. If the new configuration has errors, or a file that it names is unusable, nothing changes.
+A lowered limit does not remove existing connections, sessions or watches. For changed users and required logins, see
+[Authentication](authentication.md#changes-without-a-restart).
 ";
 
 /// Returns the text of the page.

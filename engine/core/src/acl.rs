@@ -259,11 +259,9 @@ impl DigestAlgorithm {
         format!("{user}:{}", BASE64.encode(hash))
     }
 
-    /// Returns the identities of a client that has this password.
-    pub fn identities(self, user_password: &[u8], super_digest: Option<&str>) -> Vec<Id> {
-        let digest = self.id(user_password);
-        let boss = (super_digest == Some(&*digest)).then(|| Id::new("super", ""));
-        boss.into_iter().chain([Id::new("digest", &digest)]).collect()
+    /// Returns the identity of a client that has this password.
+    pub fn identity(self, user_password: &[u8]) -> Id {
+        Id::new("digest", &self.id(user_password))
     }
 }
 
@@ -273,26 +271,6 @@ pub fn user_name(who: &Id) -> &str {
         "digest" => who.id.split(':').next().unwrap_or_default(),
         "super" | ANY_SASL_USER => "",
         _ => &who.id,
-    }
-}
-
-/// Returns the identities of a client that has shown a certificate with this subject in TLS. The `superUser` of
-/// `X509AuthenticationProvider` gets `super`, too.
-pub fn of_certificate(subject: &str, super_user: Option<&str>) -> Vec<Id> {
-    let boss = (super_user == Some(subject)).then(|| Id::new("super", subject));
-    boss.into_iter().chain([Id::new("x509", subject)]).collect()
-}
-
-/// Answers an authentication packet (opcode 100) with the identities that the connection holds from then on.
-/// `ip` brings none: each connection holds its address anyway.
-///
-/// # Errors
-/// [`ErrorCode::AuthFailed`] for a scheme without a provider, and for `digest` without data.
-pub fn authenticate(scheme: &str, data: Option<&[u8]>, super_digest: Option<&str>) -> Result<Vec<Id>, ErrorCode> {
-    match (scheme, data) {
-        ("digest", Some(credential)) => Ok(DigestAlgorithm::Sha1.identities(credential, super_digest)),
-        ("ip", _) => Ok(Vec::new()),
-        _ => Err(ErrorCode::AuthFailed),
     }
 }
 
@@ -389,20 +367,6 @@ mod tests {
         assert_eq!(DigestAlgorithm::Sha1.id(b"user:a:b").split_once(':').unwrap().0, "user");
         assert!(DigestAlgorithm::Sha1.id(b"nocolon").starts_with("nocolon:"));
         assert_eq!(DigestAlgorithm::Sha1.id(b"a\xff:x"), DigestAlgorithm::Sha1.id("a\u{fffd}:x".as_bytes()));
-    }
-
-    #[test]
-    fn digest_authentication_yields_the_digest_id_and_super_if_it_matches() {
-        let digest = "super:xQJmxLMiHGwaqBvst5y6rkB6HQs=";
-        let both = authenticate("digest", Some(b"super:admin"), Some(digest)).unwrap();
-        assert_eq!(both, ids(&[("super", ""), ("digest", digest)]));
-        assert_eq!(authenticate("digest", Some(b"super:admin"), None).unwrap(), ids(&[("digest", digest)]));
-        assert_eq!(authenticate("digest", Some(b"super:admi"), Some(digest)).unwrap().len(), 1);
-        assert_eq!(authenticate("digest", None, Some(digest)), Err(ErrorCode::AuthFailed));
-        assert_eq!(authenticate("ip", None, None), Ok(vec![]));
-        for scheme in ["world", "super", "auth", "sasl", "x509", "", "Digest"] {
-            assert_eq!(authenticate(scheme, Some(b"a:b"), Some(digest)), Err(ErrorCode::AuthFailed), "{scheme}");
-        }
     }
 
     /// The hashes are those of `openssl dgst -binary | base64`.
@@ -572,9 +536,7 @@ mod tests {
         let entry = Acl::new(1, "x509", "CN=app,O=org");
         assert_eq!(fixup(std::slice::from_ref(&entry), &[], WITH_TLS).unwrap().as_deref(), Some(&[entry][..]));
         assert_eq!(fixup(&[Acl::new(1, "x509", "app")], &[], WITH_TLS), Err(ErrorCode::InvalidAcl));
-        assert_eq!(of_certificate("CN=a", Some("CN=b")), ids(&[("x509", "CN=a")]));
-        let boss = of_certificate("CN=b", Some("CN=b"));
-        assert_eq!(boss, ids(&[("super", "CN=b"), ("x509", "CN=b")]));
+        let boss = ids(&[("super", "CN=b"), ("x509", "CN=b")]);
         assert!(allows(&list(&[(0, "x509", "CN=a")]), perms::ADMIN, &boss));
     }
 }

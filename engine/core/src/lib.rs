@@ -9,6 +9,7 @@
 pub mod acl;
 pub mod allowances;
 pub mod applied_batch;
+pub mod authentication;
 #[doc(hidden)]
 pub mod defect;
 mod distinguished_name;

@@ -1,6 +1,8 @@
 //! ACLs and required logins: clients learn nothing about data that they may not read.
 
 use crate::support::{Read, Server, auth, connect_request, create, get, list, reads_of, set};
+use ringkeeper_core::acl::Id;
+use ringkeeper_core::authentication::Authentication;
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::frontend::FrontendConfig;
 use ringkeeper_core::ids::ConnId;
@@ -57,7 +59,8 @@ fn set_watches_sends_no_events_for_znodes_the_client_may_not_read() {
 
 #[test]
 fn requests_pipelined_before_required_authentication_are_rejected() {
-    let frontend = FrontendConfig { required_schemes: vec!["digest".to_owned()], ..FrontendConfig::default() };
+    let authentication = Authentication { required_schemes: vec!["digest".to_owned()], ..Authentication::default() };
+    let frontend = FrontendConfig { authentication, ..FrontendConfig::default() };
     let mut server = Server::start_with(ReplicaConfig::default(), frontend);
     for early in [get("/zookeeper", false), Request::AddWatch { path: "/".into(), mode: 1 }] {
         let conn = server.open();
@@ -90,6 +93,29 @@ fn memory_pressure_errors_do_not_leak_the_length_of_protected_data() {
         assert_eq!(server.call(other, &set("/closed", data, -1)), Err(NO_AUTH));
     }
     assert_eq!(server.call(owner, &set("/closed", b"1234", -1)), Err(ErrorCode::ThrottledOp.wire()));
+}
+
+#[test]
+fn schemes_without_a_provider_prove_nothing() {
+    let mut server = Server::start();
+    for scheme in ["world", "super", "auth", "sasl", "x509", "", "Digest"] {
+        let client = server.client();
+        assert_eq!(server.call(client, &auth(scheme, b"a:b")), Err(ErrorCode::AuthFailed.wire()), "{scheme}");
+    }
+    let client = server.client();
+    server.call(client, &auth("ip", b"")).unwrap();
+}
+
+#[test]
+fn enforcement_lets_a_new_connection_log_in() {
+    let mut server = Server::start();
+    let (used, new) = (server.client(), server.client());
+    server.call(used, &get("/", false)).unwrap();
+    let required_schemes = vec!["digest".to_owned()];
+    server.frontend.set_authentication(Authentication { required_schemes, ..Authentication::default() });
+    server.call(new, &login()).unwrap();
+    server.call(new, &get("/", false)).unwrap();
+    assert_eq!(server.closed, [used]);
 }
 
 /// Some clients log in again and again until the server refuses.
@@ -128,15 +154,9 @@ impl Exchange for Blocking {
 fn requests_wait_for_a_login_that_the_driver_checks() {
     let mut server = Server::start();
     let (mechanism, names) = (Box::new(Blocking), NameRules::default());
-    let sasl = Sasl {
-        mechanism,
-        names,
-        super_users: vec!["boss".into()],
-        any_user: None,
-        allow_failed: false,
-        secret: [0; 32],
-    };
-    server.frontend.set_sasl(Some(Arc::new(sasl)));
+    let sasl = Sasl { mechanism, names, any_user: None, allow_failed: false, secret: [0; 32] };
+    let (sasl, super_users) = (Some(Arc::new(sasl)), vec![(Id::new("sasl", "boss"), 0)]);
+    server.frontend.set_authentication(Authentication { sasl, super_users, ..Authentication::default() });
     let (owner, client) = (server.client(), server.client());
     create_closed(&mut server, owner, "/closed", b"x");
     server.send(client, 1, &Request::Sasl { token: Some(b"boss") });

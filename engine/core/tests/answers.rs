@@ -91,7 +91,7 @@ fn requests_after_a_failed_auth_pipelined_with_connect_are_not_executed() {
 fn x509_auth_succeeds_only_with_a_client_certificate() {
     let mut server = Server::start();
     let (with, without) = (server.client(), server.client());
-    let subject = ringkeeper_core::acl::of_certificate("CN=a", None);
+    let subject = vec![ringkeeper_core::acl::Id::new("x509", "CN=a")];
     server.frontend.secured(with, subject);
     server.send(with, -4, &auth("x509", b""));
     server.send(without, -4, &auth("x509", b""));

@@ -2,6 +2,7 @@
 
 use crate::support::{Read, Server, auth, create, get, list, reads_of, set};
 use ringkeeper_core::acl::{DigestAlgorithm, Id};
+use ringkeeper_core::authentication::Authentication;
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::frontend::FrontendConfig;
 use ringkeeper_core::ids::ConnId;
@@ -54,7 +55,8 @@ fn console_user_sees_what_a_client_would() {
 
 #[test]
 fn console_user_without_required_authentication_sees_nothing() {
-    let frontend = FrontendConfig { required_schemes: vec!["digest".to_owned()], ..FrontendConfig::default() };
+    let authentication = Authentication { required_schemes: vec!["digest".to_owned()], ..Authentication::default() };
+    let frontend = FrontendConfig { authentication, ..FrontendConfig::default() };
     let server = Server::start_with(ReplicaConfig::default(), frontend);
     let seen = |who| server.frontend.visible(&server.tree, "/zookeeper", &[who]).map(|node| node.stat.version);
     assert_eq!((seen(somebody()), seen(anna())), (Err(ErrorCode::SessionClosedRequireSaslAuth), Ok(0)));

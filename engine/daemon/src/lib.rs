@@ -28,6 +28,7 @@ mod log_macros;
 mod admin;
 mod admission;
 mod audit;
+mod authentication;
 #[cfg(test)]
 #[path = "../../../engine/runtime/tests/available/mod.rs"]
 mod available;

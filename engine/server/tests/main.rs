@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "failing here is what a test is for")]
 
 mod audit;
+mod authentication_reload;
 mod backup;
 mod cli;
 mod clickhouse;

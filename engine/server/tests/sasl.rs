@@ -17,7 +17,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
-const USERS: &str = "Server {\n  org.apache.zookeeper.server.auth.DigestLoginModule required\n  \
+pub const USERS: &str = "Server {\n  org.apache.zookeeper.server.auth.DigestLoginModule required\n  \
                      user_app=\"secret\" user_boss=\"rules\" user_super=\"above\";\n};\n";
 
 /// Debian's client shows its ticket, and the server recognises its principal.
@@ -188,7 +188,7 @@ impl SaslServer {
 }
 
 /// Sends a token. Returns the server's response.
-fn token(client: &mut Client, token: &[u8]) -> Result<Option<String>, Fault> {
+pub fn token(client: &mut Client, token: &[u8]) -> Result<Option<String>, Fault> {
     let body = client.call(op::SASL, Enc::new().buf(Some(token)))?;
     Ok(Dec(&body).buf().unwrap().map(|token| String::from_utf8(token.to_vec()).unwrap()))
 }
@@ -198,7 +198,7 @@ fn hex(parts: &[&[u8]]) -> String {
 }
 
 /// Returns a client's response to a challenge.
-fn response(challenge: &str, user: &str, password: &str) -> String {
+pub fn response(challenge: &str, user: &str, password: &str) -> String {
     let nonce = challenge.split("nonce=\"").nth(1).unwrap().split('"').next().unwrap();
     let secret = Md5::digest(format!("{user}:zk-sasl-md5:{password}"));
     let session = hex(&[&secret[..], nonce.as_bytes(), b"cnonce"]);
@@ -356,7 +356,7 @@ fn passwords_change_while_the_server_runs() {
     // A syntax error in the file locks no user out.
     fs::write(&jaas, "Server {").unwrap();
     guarded.server.signal(libc::SIGHUP);
-    guarded.server.wait_for("client SASL credentials; keeping the previous ones");
+    guarded.server.wait_for("SASL credentials; keeping the previous ones");
     guarded.logged_in("app", "other");
 }
 

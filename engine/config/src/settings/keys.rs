@@ -104,8 +104,6 @@ keys! {
         .help("Timeout for a client's TLS handshake. The connection is closed if the handshake takes longer.");
     TLS_HANDSHAKES_MAX = Key::int("netty.server.outstandingHandshake.limit", Group::Tls, -1, I32_MAX, "-1").unit("handshakes").live()
         .help("Maximum number of concurrent TLS handshakes. Further connections are closed. -1 and 0 mean no limit.");
-    X509_SUPER_USER = Key::text("X509AuthenticationProvider.superUser", Group::Tls)
-        .help("Certificate subject of the super user, who bypasses all ACL checks. Write it exactly as `whoami` shows it, for example CN=admin,O=example.");
     X509_ID_TYPE = Key::one_of("ssl.x509.clientCertIdType", Group::Tls, &["SDN", "SAN"]).or("SDN")
         .help("Certificate field that identifies a client in ACLs: the subject distinguished name (`SDN`), or a subject alternative name (`SAN`). With `SAN`, exactly one name must match the ssl.x509.clientCertIdSan* settings, or the client gets no x509 identity.");
     X509_ID_SAN_TYPE = Key::one_of("ssl.x509.clientCertIdSanMatchType", Group::Tls, &["1", "2", "4", "6", "7"]).or("6")
@@ -179,7 +177,7 @@ keys! {
         .help("Timeout for the TLS handshake with another server, on incoming and outgoing connections. The connection is closed if the handshake takes longer.");
 
     QUORUM_SASL = Key::bool("quorum.auth.enableSasl", Group::PeerTls, "false")
-        .help("Enables SASL authentication between servers, with the QuorumServer and QuorumLearner sections of the JAAS file. See docs/guides/security.md#authentication-between-servers.");
+        .help("Enables SASL authentication between servers, with the QuorumServer and QuorumLearner sections of the JAAS file. See docs/reference/authentication.md#between-servers.");
     QUORUM_LEARNER_REQUIRE_SASL = Key::bool("quorum.auth.learnerRequireSasl", Group::PeerTls, "false")
         .help("Requires SASL on outgoing connections: this server authenticates to the servers that it connects to, and rejects any that do not authenticate their peers.");
     QUORUM_SERVER_REQUIRE_SASL = Key::bool("quorum.auth.serverRequireSasl", Group::PeerTls, "false")
@@ -252,7 +250,7 @@ keys! {
 
     SUPER_DIGEST = Key::shaped("DigestAuthenticationProvider.superDigest", Group::Access,
             "super:<BASE64(HASH(super:password))>", "super:D/InIHSb7yEEbrWz8b9l71RjZJU=", values::check_super_digest)
-        .secret()
+        .secret().live()
         .help("Digest identity of the super user. A client whose `addauth digest` credentials hash to this value bypasses all ACL checks.");
     DIGEST = Key::bool("DigestAuthenticationProvider.enabled", Group::Access, "true")
         .help("Enables the `digest` scheme for authentication and ACLs. Clients send their password in clear text (`addauth digest`). Disable it only if no ACL uses the scheme, because such entries would no longer grant access to anyone.");
@@ -262,39 +260,41 @@ keys! {
         .help("Comma-separated list of names that this ensemble accepts in `addauth ensemble NAME`. A client that asks for a different name is disconnected, so that it tries the next server in its connection string.");
     SKIP_ACL = Key::yes_no("skipACL", Group::Access, "no")
         .help("With `yes`, disables all ACL checks: every client has full access.");
-    JAAS_FILE = Key::path("java.security.auth.login.config", Group::Access)
+    JAAS_FILE = Key::path("java.security.auth.login.config", Group::Access).live()
         .help("JAAS file for SASL authentication, with the users and their passwords, or the server's Kerberos principal and keytab. ZooKeeper takes it only as a Java system property. See docs/reference/authentication.md#jaas-files.");
     KERBEROS_FILE = Key::path("java.security.krb5.conf", Group::Access)
         .help("Kerberos configuration file, instead of `KRB5_CONFIG` or `/etc/krb5.conf`. ZooKeeper accepts this setting only as a Java system property.");
-    JAAS_TEXT = Key::text("sasl.jaas.config", Group::Access).secret()
+    JAAS_TEXT = Key::text("sasl.jaas.config", Group::Access).secret().live()
         .help("Inline JAAS configuration, for passing it from a secret in `RINGKEEPER_SASL_JAAS_CONFIG`. Ignored if java.security.auth.login.config is set.");
-    SASL_SECTION = Key::text("sasl.serverconfig", Group::Access).or("Server")
+    SASL_SECTION = Key::text("sasl.serverconfig", Group::Access).or("Server").live()
         .help("JAAS section used to authenticate clients.");
-    SASL_SUPER_PASSWORD = Key::text("SASLAuthenticationProvider.superPassword", Group::Access).secret()
+    SASL_SUPER_PASSWORD = Key::text("SASLAuthenticationProvider.superPassword", Group::Access).secret().live()
         .help("Password of the SASL user `super`, who matches every ACL entry that names a SASL user.");
-    SUPER_USER = Key::text("superUser", Group::Access)
+    SUPER_USER = Key::text("superUser", Group::Access).live()
         .help("SASL user who bypasses all ACL checks. Write the name as it appears in ACLs.");
-    SUPER_USERS = Key::family("superUser.", Group::Access)
+    SUPER_USERS = Key::family("superUser.", Group::Access).live()
         .help("Additional SASL super users, each under a suffix of your choice, for example `superUser.2=backup`.");
-    ANY_SASL_USER = Key::text("letAnySaslUserDoX", Group::Access)
+    X509_SUPER_USER = Key::text("X509AuthenticationProvider.superUser", Group::Access).live()
+        .help("Certificate subject of the super user, who bypasses all ACL checks. Write it exactly as `whoami` shows it, for example CN=admin,O=example.");
+    ANY_SASL_USER = Key::text("letAnySaslUserDoX", Group::Access).live()
         .help("Wildcard name that matches every SASL user in ACLs. For example, with `anybody`, the ACL `sasl:anybody:r` lets all SASL users read.");
-    ALLOW_SASL_FAILED = Key::bool("allowSaslFailedClients", Group::Access, "false")
+    ALLOW_SASL_FAILED = Key::bool("allowSaslFailedClients", Group::Access, "false").live()
         .help("Keeps a client connected, without a SASL identity, after its SASL authentication fails. With false, the connection is closed.");
-    SESSION_REQUIRE_SASL = Key::bool("sessionRequireClientSASLAuth", Group::Access, "false")
+    SESSION_REQUIRE_SASL = Key::bool("sessionRequireClientSASLAuth", Group::Access, "false").live()
         .help("Requires clients to authenticate with SASL before any other request. Equivalent to enforce.auth.enabled=true with enforce.auth.schemes=sasl, and overrides those settings.");
-    AUTH_TO_LOCAL = Key::shaped("security.auth_to_local", Group::Access, "DEFAULT, or RULE:[parts:format](pattern)s/from/to/g, separated by spaces", "DEFAULT", values::check_name_rules).or("DEFAULT")
+    AUTH_TO_LOCAL = Key::shaped("security.auth_to_local", Group::Access, "DEFAULT, or RULE:[parts:format](pattern)s/from/to/g, separated by spaces", "DEFAULT", values::check_name_rules).or("DEFAULT").live()
         .help("Rules that map Kerberos principals (app/host@REALM) to user names in ACLs. A principal that matches no rule keeps its full name.");
-    SERVER_REALM = Key::text("server.realm", Group::Access)
+    SERVER_REALM = Key::text("server.realm", Group::Access).live()
         .help("Kerberos realm to which the DEFAULT rule of security.auth_to_local applies. Defaults to the realm of the server's own principal.");
-    KERBEROS_REMOVE_HOST = Key::bool("kerberos.removeHostFromPrincipal", Group::Access, "false")
+    KERBEROS_REMOVE_HOST = Key::bool("kerberos.removeHostFromPrincipal", Group::Access, "false").live()
         .help("Removes the host from a Kerberos principal to form the user name in ACLs.");
-    KERBEROS_REMOVE_REALM = Key::bool("kerberos.removeRealmFromPrincipal", Group::Access, "false")
+    KERBEROS_REMOVE_REALM = Key::bool("kerberos.removeRealmFromPrincipal", Group::Access, "false").live()
         .help("Removes the realm from a Kerberos principal to form the user name in ACLs.");
-    ENFORCE_AUTH = Key::bool("enforce.auth.enabled", Group::Access, "false")
-        .help("Requires clients to authenticate with one of enforce.auth.schemes. A session that sends a request without having done so is closed.");
-    ENFORCE_AUTH_DRY_RUN = Key::bool("enforce.auth.dryRun", Group::Access, "false")
+    ENFORCE_AUTH = Key::bool("enforce.auth.enabled", Group::Access, "false").live()
+        .help("Requires clients to authenticate with one of enforce.auth.schemes. A client that sends a request without having done so is disconnected.");
+    ENFORCE_AUTH_DRY_RUN = Key::bool("enforce.auth.dryRun", Group::Access, "false").live()
         .help("Logs the clients that enforce.auth.enabled or sessionRequireClientSASLAuth would reject, but still serves them. The server logs up to ten connections every ten seconds, and a count of the rest.");
-    ENFORCE_AUTH_SCHEMES = Key::shaped("enforce.auth.schemes", Group::Access, "comma-separated schemes: digest, sasl, x509, ip", "digest", values::check_auth_schemes)
+    ENFORCE_AUTH_SCHEMES = Key::shaped("enforce.auth.schemes", Group::Access, "comma-separated schemes: digest, sasl, x509, ip", "digest", values::check_auth_schemes).live()
         .help("Authentication schemes that satisfy enforce.auth.enabled. Required if that setting is true.");
 
     LOG_DRIVER = Key::one_of("log.driver", Group::Log, &["auto", "uring-dsync", "uring-fdatasync", "thread"]).or("auto")

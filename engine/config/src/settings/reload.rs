@@ -29,23 +29,24 @@ pub fn changes(running: &Settings, reloaded: &Settings, restart_groups: &[Group]
         after: reloaded.masked_value(key),
         live: is_live(key, restart_groups),
     });
-    exact.chain(families.into_iter().flat_map(|family| family_changes(running, reloaded, family))).collect()
+    let entries = |family| family_changes(running, reloaded, family, is_live(family, restart_groups));
+    exact.chain(families.into_iter().flat_map(entries)).collect()
 }
 
 fn defines_membership(key: &Key) -> bool {
     [keys::DYNAMIC_CONFIG_FILE.name, keys::SERVER.name, keys::GROUP.name, keys::WEIGHT.name].contains(&key.name)
 }
 
-/// Returns the added, removed and changed entries of a family such as `server.N`. All of them need a restart. An entry
-/// whose name may be part of a secret is left out, because the changes are logged.
-fn family_changes(running: &Settings, reloaded: &Settings, family: &Key) -> Vec<Change> {
+/// Returns the added, removed and changed entries of a family such as `server.N`. An entry whose name
+/// may be part of a secret is left out, because the changes are logged.
+fn family_changes(running: &Settings, reloaded: &Settings, family: &Key, live: bool) -> Vec<Change> {
     let names: BTreeSet<&str> =
         running.members(family).chain(reloaded.members(family)).filter_map(Setting::printable_name).collect();
     let entries = names.into_iter().map(|name| {
         let value = |settings: &Settings| {
             settings.members.get(name).and_then(Setting::masked).map_or("(none)".to_owned(), |member| member.value)
         };
-        Change { name: name.to_owned(), before: value(running), after: value(reloaded), live: false }
+        Change { name: name.to_owned(), before: value(running), after: value(reloaded), live }
     });
     entries.filter(|change| change.before != change.after).collect()
 }
@@ -55,6 +56,11 @@ impl Settings {
     pub fn with_live_changes(&self, reloaded: &Settings, restart_groups: &[Group]) -> Settings {
         let mut settings = self.clone();
         for key in keys::SUPPORTED.iter().filter(|key| is_live(key, restart_groups)) {
+            if key.family {
+                settings.members.retain(|name, _| !name.starts_with(key.name));
+                settings.members.extend(reloaded.members(key).map(|member| (member.name.clone(), member.clone())));
+                continue;
+            }
             match reloaded.given(key) {
                 Some(setting) => settings.exact.insert(key.name, setting.clone()),
                 None => settings.exact.remove(key.name),
@@ -128,13 +134,16 @@ mod tests {
     }
 
     #[test]
-    fn changed_super_users_and_weights_need_a_restart() {
+    fn changed_weights_need_a_restart_but_super_users_do_not() {
         let names = |common: &str| {
             let running = settings(&format!("{common}superUser.2=backup\nweight.1=1"));
             let found = changes(&running, &settings(&format!("{common}weight.1=2")), &[]);
             found.into_iter().filter(|change| !change.live).map(|change| change.name).collect::<Vec<_>>()
         };
-        assert_eq!(names(""), ["superUser.2", "weight.1"]);
-        assert_eq!(names("reconfigEnabled=true\n"), ["superUser.2"]);
+        assert_eq!(names(""), ["weight.1"]);
+        assert_eq!(names("reconfigEnabled=true\n"), [""; 0]);
+        let reloaded = settings("superUser.3=admin");
+        let after = settings("superUser.2=backup").with_live_changes(&reloaded, &[]);
+        assert_eq!(changes(&after, &reloaded, &[]), []);
     }
 }

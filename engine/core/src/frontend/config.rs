@@ -1,9 +1,9 @@
 //! Settings of a frontend, and its limits on the load of clients. Operators may change limits while the server runs.
 
-use crate::acl::{DigestAlgorithm, Id};
+use crate::acl::DigestAlgorithm;
+use crate::authentication::Authentication;
 use crate::defect::Defects;
 use crate::prepare::PrepareConfig;
-use crate::sasl::Sasl;
 use crate::settings;
 use crate::work::Work;
 use core::time::Duration;
@@ -28,8 +28,7 @@ settings! {
         /// Work of one iteration, usually [`ITERATION`](crate::work::ITERATION). With a limit the driver must call
         /// `end_iteration`, and begin another iteration while `is_due`.
         pub iteration_work: Work = Work::MAX,
-        /// `DigestAuthenticationProvider.superDigest`
-        pub super_digest: Option<String> = None,
+        pub authentication: Authentication = Authentication::default(),
         /// Hash algorithm of the scheme `digest`; `None`: the scheme is disabled.
         pub digest: Option<DigestAlgorithm> = Some(DigestAlgorithm::default()),
         /// Names of this ensemble: a client that asks for another one is disconnected. Empty: every name is accepted.
@@ -37,13 +36,6 @@ settings! {
         pub ensemble_names: Option<Vec<String>> = None,
         /// The leader's checks of a write. Its `skip_acl` applies to reads, too.
         pub prepare: PrepareConfig = PrepareConfig::default(),
-        /// Schemes of which a client must have passed one before other requests are accepted (`enforce.auth.schemes`);
-        /// empty: none is required.
-        pub required_schemes: Vec<String> = Vec::new(),
-        /// Clients that lack a required scheme are reported, but served (`enforce.auth.dryRun`).
-        pub only_report: bool = false,
-        /// SASL mechanisms and users; `None`: clients cannot authenticate by SASL.
-        pub sasl: Option<Arc<Sasl>> = None,
         /// Members shown as `/zookeeper/config`; `None`: clients see the znode's data in the tree.
         pub members: Option<Members> = None,
         /// Latency from which a request is logged as slow (`slow.request.threshold.ms`); `None`: none is.
@@ -57,14 +49,6 @@ settings! {
         /// `/keeper/config` and the replies to `reconfig` have ClickHouse Keeper's form (`keeper.compatibility`).
         pub clickhouse_compatibility: bool = false,
         pub defects: Defects = Defects::default(),
-    }
-}
-
-impl FrontendConfig {
-    /// Returns true if a client with these identities has passed a required scheme, or none is required.
-    pub(super) fn has_required_scheme(&self, identities: &[Id]) -> bool {
-        let has_passed = |scheme: &String| identities.iter().any(|held| **scheme == *held.scheme);
-        self.required_schemes.is_empty() || self.required_schemes.iter().any(has_passed)
     }
 }
 

@@ -55,6 +55,20 @@ pub struct PrepareConfig {
     pub defects: Defects,
 }
 
+/// The part of a [`PrepareConfig`] that a reload may change.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct LiveChecks {
+    pub enforce_quota: bool,
+    /// ACLs may name SASL users.
+    pub sasl: bool,
+}
+
+impl PrepareConfig {
+    pub(crate) fn set_live_checks(&mut self, checks: LiveChecks) {
+        (self.enforce_quota, self.schemes.sasl) = (checks.enforce_quota, checks.sasl);
+    }
+}
+
 /// Checks requests for the leader.
 pub struct Prepare<'a> {
     config: &'a PrepareConfig,

@@ -3,6 +3,7 @@
 use crate::exchange::{Answer, ClientSink};
 use crate::ids::{ConnId, Instant, ServerId, WallMs, Zxid};
 use crate::memory::Pressure;
+use crate::prepare::LiveChecks;
 use crate::tree::Tree;
 use crate::zab::{Completion, CopyStep, Effect, Epochs, LinkTraits, LogOutcome, LogRead, LossOutcome, Message};
 use core::time::Duration;
@@ -21,8 +22,8 @@ pub enum Input {
     LogSpaceLow(bool),
     /// The level of memory pressure has changed. The leader applies it to the writes of all clients.
     MemoryPressure(Pressure),
-    /// The value of `enforceQuota` after a reload.
-    EnforceQuota(bool),
+    /// The checks of a write after a reload.
+    LiveChecks(LiveChecks),
     /// True while an event loop of this server makes next to no progress. Another server should lead then.
     Stalling(bool),
     /// The oracle permits this server to continue without the other one of two voters, or does not.

@@ -19,8 +19,6 @@ pub struct Sasl {
     pub mechanism: Box<dyn Mechanism>,
     /// Rules that turn a principal into its name in ACLs.
     pub names: NameRules,
-    /// Names with the super user's rights.
-    pub super_users: Vec<String>,
     /// User name in ACLs that stands for every user.
     pub any_user: Option<String>,
     /// A client that fails stays connected, without the identity (`allowSaslFailedClients`).
@@ -31,11 +29,10 @@ pub struct Sasl {
 
 impl Debug for Sasl {
     fn fmt(&self, f: &mut Formatter<'_>) -> std::fmt::Result {
-        let Sasl { mechanism, names, super_users, any_user, allow_failed, secret: _ } = self;
+        let Sasl { mechanism, names, any_user, allow_failed, secret: _ } = self;
         f.debug_struct("Sasl")
             .field("mechanism", mechanism)
             .field("names", names)
-            .field("super_users", super_users)
             .field("any_user", any_user)
             .field("allow_failed", allow_failed)
             .finish_non_exhaustive()
@@ -49,16 +46,10 @@ impl Sasl {
         self.mechanism.begin(BASE64.encode(hash.chain_update(number[1].to_le_bytes()).finalize()))
     }
 
-    /// Returns the identities of a user who has typed a password; `None` if that is wrong.
-    pub fn log_in(&self, user: &str, password: &str) -> Option<Vec<Id>> {
-        self.mechanism.accepts(user, password).then(|| self.identities(user).ok())?
-    }
-
     /// Returns the identities of a client that has proved to be this principal.
     pub(crate) fn identities(&self, principal: &str) -> Result<Vec<Id>, String> {
         let name = self.names.name(principal)?;
-        let boss = self.super_users.contains(&name).then(|| Id::new("super", ""));
         let any = self.any_user.as_ref().map(|any| Id::new(ANY_SASL_USER, any));
-        Ok([Id::new("sasl", &name)].into_iter().chain(boss).chain(any).collect())
+        Ok([Id::new("sasl", &name)].into_iter().chain(any).collect())
     }
 }

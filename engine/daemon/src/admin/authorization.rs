@@ -5,7 +5,7 @@
 //! reaches the port gets all data. Here the ACL must name the caller, unless it is the super user.
 
 use crate::monitoring::visibility::has_full_access;
-use ringkeeper_core::acl::{AclRef, DigestAlgorithm, Id};
+use ringkeeper_core::acl::{AclRef, Id};
 use std::net::SocketAddr;
 use thiserror::Error;
 
@@ -37,16 +37,13 @@ pub(super) fn check_full_access(
     authorization: Option<&str>,
     caller: &Caller,
     root_acl: &AclRef,
-    super_digest: Option<&str>,
-    digest_algorithm: Option<DigestAlgorithm>,
+    digest_identities: impl FnOnce(&str) -> Option<Vec<Id>>,
 ) -> Result<(), Denied> {
     let authorization = authorization.ok_or(Denied::Unauthenticated)?;
     let (scheme, credential) = authorization.split_once(' ').unwrap_or((authorization, ""));
     let credential = credential.trim();
     let identities = match &*scheme.to_ascii_lowercase() {
-        "digest" if !credential.is_empty() => {
-            digest_algorithm.ok_or(Denied::Unauthenticated)?.identities(credential.as_bytes(), super_digest)
-        }
+        "digest" if !credential.is_empty() => digest_identities(credential).ok_or(Denied::Unauthenticated)?,
         "ip" => vec![Id::new("ip", &caller.addr.ip().to_canonical().to_string())],
         "x509" if !caller.identities.is_empty() => caller.identities.clone(),
         _ => return Err(Denied::Unauthenticated),
@@ -57,9 +54,11 @@ pub(super) fn check_full_access(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ringkeeper_core::acl::Acl;
+    use ringkeeper_core::acl::{Acl, DigestAlgorithm};
 
-    const SHA1: Option<DigestAlgorithm> = Some(DigestAlgorithm::Sha1);
+    fn sha1(credential: &str) -> Option<Vec<Id>> {
+        Some(vec![DigestAlgorithm::Sha1.identity(credential.as_bytes())])
+    }
 
     /// Returns a caller on this machine.
     fn caller(identities: Vec<Id>) -> Caller {
@@ -73,9 +72,7 @@ mod tests {
     #[test]
     fn root_acl_must_grant_the_callers_identity() {
         let anna = DigestAlgorithm::Sha1.id(b"anna:secret");
-        let check = |header: Option<&str>, root: &AclRef| {
-            check_full_access(header, &caller(Vec::new()), root, Some("super:x"), SHA1)
-        };
+        let check = |header: Option<&str>, root: &AclRef| check_full_access(header, &caller(Vec::new()), root, sha1);
         let named = acl(&[(31, "digest", &anna), (31, "world", "anyone")]);
         assert_eq!(check(Some("digest anna:secret"), &named), Ok(()));
         assert_eq!(check(Some("Digest anna:secret"), &named), Ok(()));
@@ -92,25 +89,16 @@ mod tests {
 
     #[test]
     fn super_user_is_authorized() {
-        let digest = DigestAlgorithm::Sha1.id(b"super:admin");
-        assert_eq!(
-            check_full_access(Some("digest super:admin"), &caller(Vec::new()), &None, Some(&digest), SHA1),
-            Ok(())
-        );
-        assert_eq!(
-            check_full_access(Some("digest super:admin"), &caller(Vec::new()), &None, None, SHA1),
-            Err(Denied::NotGranted)
-        );
-        assert_eq!(
-            check_full_access(Some("digest super:admin"), &caller(Vec::new()), &None, Some(&digest), None),
-            Err(Denied::Unauthenticated)
-        );
+        let check =
+            |identities| check_full_access(Some("digest super:admin"), &caller(Vec::new()), &None, |_| identities);
+        assert_eq!(check(Some(vec![Id::new("super", "")])), Ok(()));
+        assert_eq!(check(sha1("super:admin")), Err(Denied::NotGranted));
+        assert_eq!(check(None), Err(Denied::Unauthenticated), "the scheme is disabled");
     }
 
     #[test]
     fn x509_scheme_authorizes_by_client_certificate() {
-        let check =
-            |header, id: Id, root: &AclRef| check_full_access(Some(header), &caller(vec![id]), root, None, SHA1);
+        let check = |header, id: Id, root: &AclRef| check_full_access(Some(header), &caller(vec![id]), root, sha1);
         let (me, root) = (Id::new("x509", "CN=me"), acl(&[(31, "x509", "CN=me")]));
         assert_eq!(check("x509", me.clone(), &root), Ok(()));
         assert_eq!(check("x509", Id::new("x509", "CN=you"), &root), Err(Denied::NotGranted));

@@ -6,7 +6,6 @@ use super::http::{Request, Status};
 use super::rejection::Rejection;
 use crate::internal_session::{InternalSession, InternalSessionError};
 use crate::monitoring::visibility::{Viewer, has_full_access};
-use ringkeeper_config::secret::Secret;
 use ringkeeper_core::acl::{Id, host_address};
 use ringkeeper_core::frontend::{AuditOutcome, AuditRecord};
 use ringkeeper_core::ids::{SessionId, Zxid};
@@ -38,14 +37,8 @@ impl Call<'_> {
         if let Some(identities) = self.sasl_identities() {
             return if has_full_access(&server.tree.root_acl, &identities) { Ok(()) } else { Err(Denied::NotGranted) };
         }
-        let super_digest = self.context.super_digest.as_ref().map(Secret::expose);
-        check_full_access(
-            self.request.authorization.as_deref(),
-            self.caller,
-            &server.tree.root_acl,
-            super_digest,
-            self.context.digest_algorithm,
-        )
+        let digest_identities = |credential: &str| self.context.digest_identities(credential);
+        check_full_access(self.request.authorization.as_deref(), self.caller, &server.tree.root_acl, digest_identities)
     }
 
     /// Returns the user of an authorized caller's password, or else the subject of its certificate.
@@ -96,8 +89,9 @@ impl Call<'_> {
             return None;
         }
         let (user, password) = credential.trim().split_once(':')?;
+        let rules = &self.context.server.live.current().authentication;
         // A wrong password proves no identity.
-        Some(self.context.server.live.current().sasl.as_ref()?.log_in(user, password).unwrap_or_default())
+        rules.sasl.is_some().then(|| rules.log_in(user, password).unwrap_or_default())
     }
 
     /// Returns what the caller may see by its address, its certificate and the password in `Authorization`.

@@ -7,7 +7,6 @@ use crate::monitoring::visibility::Viewer;
 use crate::reports::Reports;
 use crate::takeover::Takeover;
 use parking_lot::Mutex;
-use ringkeeper_config::secret::Secret;
 use ringkeeper_config::{Admin, Config};
 use ringkeeper_core::acl::{DigestAlgorithm, Id};
 use ringkeeper_status::{Needs, ServerStatus};
@@ -41,7 +40,6 @@ pub(crate) struct AdminContext {
     pub(crate) takeover: Option<Arc<Takeover>>,
     pub(crate) reports: Arc<Reports>,
     pub(crate) settings: Admin,
-    pub(super) super_digest: Option<Secret>,
     /// `None` if the scheme `digest` is disabled.
     pub(super) digest_algorithm: Option<DigestAlgorithm>,
     pub(crate) snapshot_limit: RateLimit,
@@ -69,7 +67,6 @@ impl AdminContext {
             takeover,
             reports,
             settings: config.admin.clone(),
-            super_digest: config.access.super_digest.clone(),
             digest_algorithm: config.access.digest,
             snapshot_limit: RateLimit::new(config.admin.rate_limit_interval),
             restore_limit: RateLimit::new(config.admin.rate_limit_interval).with_one_retry(),
@@ -115,6 +112,12 @@ impl AdminContext {
 
     /// Returns the identities that `user:password` proves; `None` if the scheme `digest` is disabled.
     pub(super) fn digest_identities(&self, credential: &str) -> Option<Vec<Id>> {
-        Some(self.digest_algorithm?.identities(credential.as_bytes(), self.super_digest.as_ref().map(Secret::expose)))
+        Some(
+            self.server
+                .live
+                .current()
+                .authentication
+                .grant(vec![self.digest_algorithm?.identity(credential.as_bytes())]),
+        )
     }
 }

@@ -39,8 +39,7 @@ pub(crate) fn lacks_certificate(context: &ServerContext, identities: &[Id]) -> b
 
 /// Returns true if clients must authenticate, and the caller has no identity of a required scheme.
 pub(crate) fn lacks_authentication(context: &ServerContext, identities: &[Id]) -> bool {
-    let required = &context.read_policy.required_schemes;
-    !required.is_empty() && !required.iter().any(|scheme| identities.iter().any(|id| *id.scheme == **scheme))
+    !context.live.current().authentication.admits(identities)
 }
 
 /// What one caller may see. The methods that take a [`Reader`] block on an executor, and return `None` if it does not

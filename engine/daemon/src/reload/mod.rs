@@ -24,9 +24,11 @@ use parking_lot::Mutex;
 use pressure_causes::PressureCauses;
 use ringkeeper_config::four_letter::Whitelist;
 use ringkeeper_config::{Config, Limits, Settings};
+use ringkeeper_core::authentication::Authentication;
 use ringkeeper_core::ids::WallMs;
 use ringkeeper_core::memory::MemoryLimits;
-use ringkeeper_core::sasl::Sasl;
+use ringkeeper_core::prepare::LiveChecks;
+use ringkeeper_core::text::AwaitingRestart;
 use ringkeeper_core::workers::Workers as _;
 use ringkeeper_runtime::AllCores;
 use ringkeeper_status::{AdminMetrics, Loaded, MemoryUse};
@@ -52,15 +54,24 @@ pub(crate) struct Current {
     pub(crate) limits: Limits,
     /// Four-letter words that are enabled.
     pub(crate) words: Whitelist,
-    /// SASL authentication of clients; `None` if there is none.
-    pub(crate) sasl: Option<Arc<Sasl>>,
+    pub(crate) authentication: Authentication,
+    pub(crate) checks: LiveChecks,
+    /// Names of the settings whose reloaded values need a restart.
+    pub(crate) awaiting_restart: Vec<String>,
 }
 
 impl Current {
-    /// Returns the settings at the start. SASL is added later.
-    pub(crate) fn from_config(config: &Config) -> Current {
-        let settings = Arc::new(config.settings.clone());
-        Current { settings, limits: config.limits.clone(), words: config.words, sasl: None }
+    /// Returns the settings of a server that has started with this configuration.
+    pub(crate) fn new(config: &Config, authentication: Authentication) -> Current {
+        let sasl = authentication.sasl.is_some() || config.access.names_sasl_users;
+        Current {
+            settings: Arc::new(config.settings.clone()),
+            limits: config.limits.clone(),
+            words: config.words,
+            authentication,
+            checks: LiveChecks { enforce_quota: config.tree.enforce_quota, sasl },
+            awaiting_restart: Vec::new(),
+        }
     }
 }
 
@@ -193,6 +204,8 @@ impl Live {
         const FAILED: &str = "the last reload failed (see its log), so it may not start with its present files";
         let mut notes = self.expiries().notes(now);
         notes.extend(self.has_reload_failed.load(Ordering::Relaxed).then(|| FAILED.to_owned()));
+        let names = &self.current().awaiting_restart;
+        notes.extend((!names.is_empty()).then(|| AwaitingRestart(names.clone()).to_string()));
         notes.extend(self.saturation_note());
         notes
     }
@@ -242,7 +255,7 @@ mod tests {
     fn each_executor_applies_each_change_once() {
         let load = |line: &str| {
             let file = Some(("f".into(), format!("dataDir=/d\n{line}").into_bytes()));
-            Current::from_config(&Config::load(&Inputs { file, ..Inputs::default() }, 1).unwrap().0)
+            Current::new(&Config::load(&Inputs { file, ..Inputs::default() }, 1).unwrap().0, Authentication::default())
         };
         let live = Arc::new(Live::new(load("")));
         let (one, two) = (LiveView::new(Arc::clone(&live)), LiveView::new(Arc::clone(&live)));

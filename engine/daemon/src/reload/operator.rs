@@ -3,8 +3,8 @@
 
 use super::memory_watch::MemoryWatch;
 use super::{Current, Live, outcome};
+use crate::authentication::Credentials;
 use crate::logging;
-use crate::sasl::SaslReloader;
 use crate::tls::TlsReloader;
 use ringkeeper_config::key_type::Group;
 use ringkeeper_config::{Change, Config, Limits, Problems, changes};
@@ -35,7 +35,7 @@ pub(crate) struct Operator {
     pub(crate) reload: Reload,
     pub(crate) logging: logging::Handle,
     pub(crate) tls: TlsReloader,
-    pub(crate) sasl: SaslReloader,
+    pub(crate) credentials: Credentials,
     /// Rules that decide which peers are accepted as servers.
     pub(crate) admission: Option<ringkeeper_net::links::Admission>,
     /// File that permits this server to continue without the other one of two voters.
@@ -80,9 +80,8 @@ impl Operator {
         self.live.is_rejected_by_peers.store(self.tls.is_rejected_by_peers(wall()), Ordering::Relaxed);
     }
 
-    /// Reloads and applies the configuration, the TLS files and the SASL credentials. Returns false if anything was
-    /// unusable. A setting that needs a restart is no failure. After a failure of SASL or the log filter, the other
-    /// changes are still applied.
+    /// Reloads and applies the configuration, the TLS files and the SASL credentials. If any of them is unusable,
+    /// nothing changes, and the result is false. A setting that needs a restart is no failure.
     fn reload_config(&mut self) -> bool {
         info!("SIGHUP: reloading the configuration");
         let (config, problems) = match (self.reload)() {
@@ -93,62 +92,72 @@ impl Operator {
                 return false;
             }
         };
-        // The TLS files come first: if one is unusable, nothing of the configuration changes.
+        let credentials = match self.credentials.reopen(&config) {
+            Ok(credentials) => credentials,
+            Err(reason) => {
+                error!("cannot reload the SASL credentials; keeping the previous ones: {reason}");
+                error!("reload failed; keeping the current configuration");
+                return false;
+            }
+        };
+        // This is the last step that can fail, so it may apply its files at once.
         if let Err(unusable) = self.tls.reload(&config) {
             error!("{unusable}");
             error!("reload failed; keeping the current configuration and TLS certificates");
             return false;
         }
         problems.warnings.iter().for_each(|warning| warn!("{warning}"));
-        let mut succeeded = self.reload_sasl(&config);
-        let running = self.live.current();
-        let awaiting_restart = self.tls.waiting_for_restart(&config);
-        awaiting_restart.iter().for_each(|group| {
-            let title = group.title();
+        let restart_groups = self.restart_groups(&config);
+        if !restart_groups.contains(&Group::Access) {
+            self.credentials.replace(credentials);
+        }
+        let filter = self.logging.set_filter(&config.logging.filter);
+        if let Err(error) = &filter {
+            error!("cannot apply logging.level, keeping the previous value: {error}");
+        }
+        self.apply_live_settings(&config, &restart_groups);
+        filter.is_ok()
+    }
+
+    /// Returns the groups of settings that must wait for a restart as a whole.
+    fn restart_groups(&self, config: &Config) -> Vec<Group> {
+        let mut groups = self.tls.waiting_for_restart(config);
+        for title in groups.iter().map(|group| group.title()) {
             warn!(
                 "{title} cannot be enabled or disabled without a restart; until then, the ports and certificates are \
                  unchanged"
             );
-        });
-        let changes = changes(&running.settings, &config.settings, &awaiting_restart);
-        if changes.iter().any(|change| change.live) {
-            if let Err(error) = self.logging.set_filter(&config.logging.filter) {
-                error!("cannot apply logging.level, keeping the previous value: {error}");
-                succeeded = false;
-            }
-            self.apply_live_settings(&running, config, &awaiting_restart);
-            self.live.wait_until_applied(APPLY_TIMEOUT);
         }
-        log_changes(&changes);
-        succeeded
+        // Until TLS is enabled, no client can present the certificate.
+        let requires_certificate = config.access.required_schemes.iter().flatten().any(|scheme| scheme == "x509");
+        if requires_certificate && groups.contains(&Group::Tls) {
+            groups.push(Group::Access);
+        }
+        groups
     }
 
-    /// Reloads and applies the SASL credentials. Returns false if any are unusable.
-    fn reload_sasl(&mut self, config: &Config) -> bool {
-        let servers = self.sasl.reload_servers(config).inspect_err(|reason| {
-            error!("cannot reload the server-to-server SASL credentials; keeping the previous ones: {reason}");
-        });
-        let clients = self.sasl.reload_clients(config).inspect_err(|reason| {
-            error!("cannot reload the client SASL credentials; keeping the previous ones: {reason}");
-        });
-        let succeeded = servers.is_ok() && clients.is_ok();
-        if let Ok(Some(sasl)) = clients {
-            self.live.publish(Current { sasl: Some(sasl), ..(*self.live.current()).clone() });
-            self.live.wait_until_applied(APPLY_TIMEOUT);
-            info!("reloaded the SASL credentials for clients");
-        }
-        succeeded
-    }
-
-    fn apply_live_settings(&self, running: &Current, config: Config, awaiting_restart: &[Group]) {
+    /// Applies what needs no restart, and then logs all changes.
+    fn apply_live_settings(&self, config: &Config, restart_groups: &[Group]) {
         self.limiter.set_limits(connection_limits(&config.limits, self.max_connections));
-        if !awaiting_restart.contains(&Group::PeerTls)
-            && let Some((admission, rules)) = self.admission.as_ref().zip(crate::admission::rules(&config))
+        if !restart_groups.contains(&Group::PeerTls)
+            && let Some((admission, rules)) = self.admission.as_ref().zip(crate::admission::rules(config))
         {
             admission.replace(rules);
         }
-        let settings = Arc::new(running.settings.with_live_changes(&config.settings, awaiting_restart));
-        self.live.publish(Current { settings, limits: config.limits, words: config.words, ..running.clone() });
+        let running = self.live.current();
+        let changes = changes(&running.settings, &config.settings, restart_groups);
+        self.live.publish(Current {
+            settings: Arc::new(running.settings.with_live_changes(&config.settings, restart_groups)),
+            awaiting_restart: changes.iter().filter(|change| !change.live).map(|change| change.name.clone()).collect(),
+            ..Current::new(config, self.credentials.clients.clone())
+        });
+        self.live.wait_until_applied(APPLY_TIMEOUT);
+        if let Some(sasl) = &self.credentials.clients.sasl
+            && !running.authentication.sasl.as_ref().is_some_and(|before| Arc::ptr_eq(before, sasl))
+        {
+            info!("reloaded the SASL credentials for clients");
+        }
+        log_changes(&changes);
     }
 }
 

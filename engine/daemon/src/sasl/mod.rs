@@ -2,12 +2,11 @@
 
 mod failures;
 mod peers;
-mod reloader;
 
+use crate::authentication::Credentials;
 use crate::error::ServerFailed;
 pub(crate) use failures::AuthFailureLog;
 pub(crate) use peers::SaslPeerAuthenticator;
-pub(crate) use reloader::SaslReloader;
 use ringkeeper_config::{Config, KerberosClient, Logins, OwnCredentials, keys};
 use ringkeeper_core::sasl::digest_md5::{DigestMd5, DigestMd5Login};
 use ringkeeper_core::sasl::names::NameRules;
@@ -29,11 +28,18 @@ pub(crate) fn for_clients(config: &Config) -> Result<Option<Arc<Sasl>>, ServerFa
     }
     let Some(sasl) = &config.access.sasl else { return Ok(None) };
     let mut names = config.names.clone();
-    let failed = |error| ServerFailed::Start { what: "Kerberos", source: io::Error::other(error) };
+    let mechanism: Box<dyn Mechanism> = match &sasl.logins {
+        Logins::Passwords(users) => Box::new(DigestMd5::new(users.expose())),
+        Logins::Kerberos { principal, keytab } => {
+            let failed = |error| ServerFailed::Start { what: "Kerberos", source: io::Error::other(error) };
+            let kerberos = Kerberos::open(principal, keytab).map_err(failed)?;
+            names.default_realm.get_or_insert_with(|| kerberos.realm.clone());
+            Box::new(kerberos)
+        }
+    };
     Ok(Some(Arc::new(Sasl {
-        mechanism: open_mechanism(&sasl.logins, &mut names).map_err(failed)?,
+        mechanism,
         names,
-        super_users: sasl.super_users.clone(),
         any_user: sasl.any_user.clone(),
         allow_failed: sasl.allow_failed,
         secret: random(),
@@ -45,9 +51,7 @@ pub(crate) fn for_clients(config: &Config) -> Result<Option<Arc<Sasl>>, ServerFa
 /// # Errors
 /// The error with which the startup would fail.
 pub fn check(config: &Config) -> Result<Option<String>, ServerFailed> {
-    let clients = for_clients(config)?;
-    config.ensemble.as_ref().and_then(|ensemble| ensemble.sasl.as_ref()).map(SaslPeerAuthenticator::new).transpose()?;
-    Ok(clients.and_then(|sasl| realm_warning(config, &sasl.names)))
+    Ok(Credentials::open(config)?.clients.sasl.and_then(|sasl| realm_warning(config, &sasl.names)))
 }
 
 /// Returns a warning if ZooKeeper's rule `DEFAULT` would shorten the names of another realm.
@@ -78,16 +82,4 @@ pub(crate) fn zookeeper_initiator(credentials: &OwnCredentials, host: &str) -> B
 /// whom to trust.
 fn kerberos_initiator(client: &KerberosClient, service: &str, host: &str) -> Box<dyn Initiator> {
     Box::new(TicketLogin::new(client, vec![Name::Principal(service.replace("_HOST", &host.to_lowercase()))]))
-}
-
-/// Opens the mechanism. If `names` has no default realm, it gets that of the server's principal.
-fn open_mechanism(logins: &Logins, names: &mut NameRules) -> Result<Box<dyn Mechanism>, String> {
-    Ok(match logins {
-        Logins::Passwords(users) => Box::new(DigestMd5::new(users.expose())),
-        Logins::Kerberos { principal, keytab } => {
-            let kerberos = Kerberos::open(principal, keytab)?;
-            names.default_realm.get_or_insert_with(|| kerberos.realm.clone());
-            Box::new(kerberos)
-        }
-    })
 }

@@ -57,10 +57,9 @@ impl SaslPeerAuthenticator {
         Ok(Arc::new(SaslPeerAuthenticator(Mutex::new(Credentials::open(config).map_err(failed)?))))
     }
 
-    /// Replaces the credentials. Existing links stay open.
-    pub(crate) fn reload(&self, config: &PeerSasl) -> Result<(), String> {
-        *self.0.lock() = Credentials::open(config)?;
-        Ok(())
+    /// Takes the credentials of `new`. Existing links stay open.
+    pub(crate) fn replace(&self, new: &SaslPeerAuthenticator) {
+        *self.0.lock() = new.current();
     }
 
     fn current(&self) -> Arc<Credentials> {

@@ -67,6 +67,7 @@ pub fn run(config: Config, controls: RuntimeControls) -> Result<(), ServerFailed
     let Some(config) = directory::wait_until_usable(config, &controls.reload)? else { return Ok(()) };
     directory::examine_access(&config)?;
     let (security, reloaders) = security::load(&config)?;
+    let authentication = reloaders.credentials.clients.clone();
     let record = read_takeover_record(&config);
 
     // Open the client ports.
@@ -98,7 +99,7 @@ pub fn run(config: Config, controls: RuntimeControls) -> Result<(), ServerFailed
         runtime,
         placement: executor::Placement::reserve(&config),
         replica,
-        frontend: FrontendConfig { sasl: security.client_sasl, ..frontend_config(&config, wall()) },
+        frontend: FrontendConfig { authentication, ..frontend_config(&config, wall()) },
         sockets,
         storage: StorageSettings::from_config(&config, resources::memory_bound(&config).limit),
         links: config.ensemble.as_ref().map(open_links).transpose()?,
@@ -133,7 +134,7 @@ fn start_operator(
 ) -> Result<(Arc<Live>, ConnectionLimiter), ServerFailed> {
     let max_connections = max_connections(config, fd_limit);
     let limiter = ConnectionLimiter::new(connection_limits(&config.limits, max_connections));
-    let live = Arc::new(Live::new(Current { sasl: security.client_sasl.clone(), ..Current::from_config(config) }));
+    let live = Arc::new(Live::new(Current::new(config, reloaders.credentials.clients.clone())));
     let operator = Operator {
         live: Arc::clone(&live),
         limiter: limiter.clone(),
@@ -141,7 +142,7 @@ fn start_operator(
         reload: controls.reload,
         logging: controls.logging,
         tls: reloaders.tls,
-        sasl: reloaders.sasl,
+        credentials: reloaders.credentials,
         admission: security.admission.clone(),
         oracle: config.ensemble.as_ref().and_then(|ensemble| ensemble.oracle.clone()),
     };
@@ -187,7 +188,6 @@ fn open_context(
     let environment = Environment::gather();
     let audit = open_audit_log(config, &environment.user_name)?;
     let advertised_plain = ports.plain.map(|open| advertised_port(open, &config.clients.address));
-    let access = &config.access;
     Ok(ServerContext {
         live,
         environment,
@@ -199,7 +199,7 @@ fn open_context(
             .zip(config.clients.secure.as_ref())
             .map(|(open, configured)| advertised_port(open, configured)),
         tls: security.client_tls.clone(),
-        certificate_names: CertificateNames::new(access.super_subject.as_deref(), access.alternative_name.as_ref()),
+        certificate_names: CertificateNames::new(config.access.alternative_name.as_ref()),
         ensemble: config.ensemble.clone().map(Arc::new),
         audit,
         takeover: features.takeover.clone().map(|takeover| takeover as _),

@@ -8,10 +8,9 @@ use std::net::{IpAddr, SocketAddr};
 use x509_parser::extensions::GeneralName;
 use x509_parser::parse_x509_certificate;
 
-/// Rules for the client's name in a certificate, and the name of the super user.
+/// Rules for the client's name in a certificate.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct CertificateNames {
-    super_user: Option<String>,
     /// Rule for an alternative name; without it the subject is the name.
     alternative: Option<AltNameRule>,
 }
@@ -28,7 +27,7 @@ struct AltNameRule {
 }
 
 impl CertificateNames {
-    pub(crate) fn new(super_user: Option<&str>, alternative: Option<&AlternativeName>) -> CertificateNames {
+    pub(crate) fn new(alternative: Option<&AlternativeName>) -> CertificateNames {
         let pattern = |text: &str| Regex::new(text).expect("the configuration has checked the pattern");
         let alternative = alternative.map(|rule| AltNameRule {
             kind: rule.kind,
@@ -36,7 +35,7 @@ impl CertificateNames {
             extract: pattern(&rule.extract),
             group: rule.group,
         });
-        CertificateNames { super_user: super_user.map(str::to_owned), alternative }
+        CertificateNames { alternative }
     }
 
     /// Returns the identities of a client with this certificate (DER). There are none without a certificate, or if a
@@ -51,7 +50,7 @@ impl CertificateNames {
                 rule.name(&names.value.general_names)
             }
         });
-        name.map_or_else(Vec::new, |name| acl::of_certificate(&name, self.super_user.as_deref()))
+        Vec::from_iter(name.map(|name| Id::new("x509", &name)))
     }
 }
 

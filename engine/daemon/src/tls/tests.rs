@@ -335,16 +335,14 @@ fn subjects_are_spelt_as_java_does() {
 }
 
 #[test]
-fn certificate_yields_the_subject_identity_and_super_if_it_matches() {
+fn certificate_yields_the_subject_identity() {
     let bench = Bench::new();
     let (pem, _) = bench.certificate(server_name(), 2040);
     let der = x509_parser::pem::parse_x509_pem(pem.as_bytes()).unwrap().1.contents;
-    let identities = |der, super_user| CertificateNames::new(super_user, None).identities(der);
-    assert_eq!(identities(None, Some("CN=server")), []);
-    assert_eq!(identities(Some(&der), None), [Id::new("x509", "CN=server")]);
-    let both = [Id::new("super", "CN=server"), Id::new("x509", "CN=server")];
-    assert_eq!(identities(Some(&der), Some("CN=server")), both);
-    assert_eq!(identities(Some(b"no certificate"), None), []);
+    let identities = |der| CertificateNames::new(None).identities(der);
+    assert_eq!(identities(None), []);
+    assert_eq!(identities(Some(&der)), [Id::new("x509", "CN=server")]);
+    assert_eq!(identities(Some(b"no certificate")), []);
 }
 
 #[test]
@@ -364,12 +362,12 @@ fn an_alternative_name_is_an_identity_if_only_one_fits() {
     ]);
     let name = |der: &[u8], kind, matching: &str, extract: &str, group| {
         let rule = AlternativeName { kind, matching: matching.to_owned(), extract: extract.to_owned(), group };
-        let found = CertificateNames::new(Some("cart"), Some(&rule)).identities(Some(der));
+        let found = CertificateNames::new(Some(&rule)).identities(Some(der));
         found.iter().map(|id| format!("{}:{}", id.scheme, id.id)).collect::<Vec<_>>().join(" ")
     };
     assert_eq!(name(&ours, 6, "^spiffe:", ".*", 0), "x509:spiffe://example.com/ns/shop/sa/cart");
     assert_eq!(name(&ours, 6, "^spiffe:", "/ns/([^/]+)/sa/(.+)$", 1), "x509:shop");
-    assert_eq!(name(&ours, 6, "^spiffe:", "/ns/([^/]+)/sa/(.+)$", 2), "super:cart x509:cart");
+    assert_eq!(name(&ours, 6, "^spiffe:", "/ns/([^/]+)/sa/(.+)$", 2), "x509:cart");
     assert_eq!(name(&ours, 2, ".*", ".*", 0), "x509:cart.example.com");
     assert_eq!(name(&ours, 7, "^10", ".*", 0), "x509:10.0.0.7");
     assert_eq!(name(&ours, 7, ":", ".*", 0), "x509:fe80:0:0:0:0:0:0:1", "as Java spells it");

@@ -49,3 +49,22 @@ impl fmt::Display for Notice<'_> {
         }
     }
 }
+
+/// The text of a [`Notice::Note`] that names the settings whose reloaded values need a restart.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct AwaitingRestart(pub Vec<String>);
+
+impl AwaitingRestart {
+    const PREFIX: &str = "these settings await a restart: ";
+
+    /// Parses a note; `None` if it is another one.
+    pub fn parse(note: &str) -> Option<AwaitingRestart> {
+        Some(AwaitingRestart(note.strip_prefix(Self::PREFIX)?.split(", ").map(str::to_owned).collect()))
+    }
+}
+
+impl fmt::Display for AwaitingRestart {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", Self::PREFIX, super::escape_controls(&self.0.join(", ")))
+    }
+}

@@ -2,7 +2,7 @@
 
 use super::{Health, HealthStatus};
 use crate::model::PollResult;
-use ringkeeper_protocol::text::escape_controls_in_lines;
+use ringkeeper_protocol::text::{AwaitingRestart, escape_controls_in_lines};
 use serde_json::{Value, json};
 use std::fmt::Write;
 
@@ -52,9 +52,12 @@ impl Health {
             // The JSON value of a server without a known role differs from the displayed one.
             let has_no_role = sample.is_some_and(|sample| sample.role.is_none());
             let state = if has_no_role { "serves".to_owned() } else { state(result) };
+            let awaiting_restart = sample.filter(|sample| !sample.is_leaders_view).map(|sample| {
+                sample.notes.iter().find_map(|note| AwaitingRestart::parse(note)).map_or(Vec::new(), |names| names.0)
+            });
             json!({
                 "server": name, "serves": sample.is_some(), "state": state, "zxid": zxid,
-                "rejected": result.is_rejected(),
+                "rejected": result.is_rejected(), "awaitingRestart": awaiting_restart,
             })
         };
         json!({

@@ -103,6 +103,12 @@ impl Client {
         &self.identities
     }
 
+    pub fn set_identities(&mut self, identities: Vec<Id>) {
+        if *self.identities != *identities {
+            self.identities = identities.into();
+        }
+    }
+
     pub fn has_scheme(&self, scheme: &str) -> bool {
         self.identities.iter().any(|held| &*held.scheme == scheme)
     }

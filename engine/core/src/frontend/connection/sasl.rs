@@ -23,11 +23,21 @@ pub struct SaslLogin {
     state: State,
     /// Tokens received while the server has no users.
     unused_tokens: u32,
+    /// The exchange has succeeded or failed.
+    has_ended: bool,
 }
 
 impl SaslLogin {
     pub fn is_busy(&self) -> bool {
         matches!(self.state, State::Busy)
+    }
+
+    pub fn is_running(&self) -> bool {
+        !matches!(self.state, State::NotBegun) && !self.has_ended
+    }
+
+    pub fn end(&mut self) {
+        self.has_ended = true;
     }
 
     /// Takes the exchange for one token; `None` if none has begun. [`SaslLogin::end_step`] returns it.

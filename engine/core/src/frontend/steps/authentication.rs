@@ -4,7 +4,8 @@
 //! sent in order (kazoo relies on that).
 
 use super::Frontend;
-use crate::acl::{Id, authenticate};
+use crate::acl::Id;
+use crate::authentication::Authentication;
 use crate::error_code::ErrorCode;
 use crate::frontend::connection::{FinishedSaslStep, IdentityLimit, Phase, SaslStep};
 use crate::frontend::monitoring::{AuthFailure, REASON_BYTES};
@@ -12,17 +13,42 @@ use crate::ids::ConnId;
 use crate::jute::{self, OpCode, ReadError, ReplyFrame, Request, Response};
 use crate::sasl::Answer;
 use core::net::SocketAddr;
+use core::time::Duration;
+
+/// Time after its handshake in which a client that has sent nothing may be about to authenticate.
+const LOGIN_DELAY: Duration = Duration::from_secs(2);
 
 impl Frontend {
+    /// Replaces the rules for authentication, and takes away the rights that they no longer grant.
+    ///
+    /// Closes the connections that they do not admit, because clients authenticate only when they connect; the sessions
+    /// stay. A client that is logging in is left to finish, since kazoo gives up if that is interrupted.
+    pub fn set_authentication(&mut self, rules: Authentication) {
+        let generation = core::mem::replace(&mut self.config.authentication, rules).generation;
+        for id in self.conns.ids_where(|conn| !conn.client.is_internal()) {
+            let (rules, conn) = (&self.config.authentication, &mut self.conns[id]);
+            conn.client.set_identities(rules.remaining(conn.client.identities(), generation));
+            let is_new = conn.traffic.received <= 1 && self.now.since(conn.traffic.last_response) < LOGIN_DELAY;
+            let is_logging_in = is_new || conn.sasl.is_running();
+            if conn.phase() == Phase::Open
+                && !conn.is_gone()
+                && !is_logging_in
+                && !rules.admits(conn.client.identities())
+            {
+                self.close(id);
+            }
+        }
+    }
+
     /// Handles an authentication packet.
     pub(super) fn auth(&mut self, id: ConnId, xid: i32, body: &[u8]) {
         let Ok(Request::Auth(packet)) = Request::decode(OpCode::Auth.wire(), body) else { return self.close(id) };
-        let (config, super_digest) = (&self.config, self.config.super_digest.as_deref());
+        let config = &self.config;
         let proved = match packet.scheme.as_deref().unwrap_or_default() {
             // The certificate was checked in the TLS handshake, which has added its subject.
             "x509" if self.conns[id].client.has_scheme("x509") => Ok(Vec::new()),
             "digest" => match (config.digest, packet.auth) {
-                (Some(algorithm), Some(credential)) => Ok(algorithm.identities(credential, super_digest)),
+                (Some(algorithm), Some(credential)) => Ok(vec![algorithm.identity(credential)]),
                 _ => Err(ErrorCode::AuthFailed),
             },
             "ensemble" => {
@@ -38,7 +64,9 @@ impl Frontend {
                     }
                 }
             }
-            scheme => authenticate(scheme, packet.auth, super_digest),
+            // Each connection has its address anyway.
+            "ip" => Ok(Vec::new()),
+            _ => Err(ErrorCode::AuthFailed),
         };
         match proved {
             Ok(ids) => {
@@ -55,6 +83,7 @@ impl Frontend {
 
     /// Adds identities that the client has proved. If it would have too many, closes the connection and returns false.
     fn add_identities(&mut self, id: ConnId, xid: i32, ids: Vec<Id>) -> bool {
+        let ids = self.config.authentication.grant(ids);
         let added = self.conns[id].client.add_identities(ids, self.memory.is_exhausted());
         match added {
             Ok(None) => {}
@@ -82,16 +111,16 @@ impl Frontend {
     /// Returns true if the client has passed a required scheme, or is served without. That is reported once for each
     /// connection.
     pub(super) fn is_served(&mut self, id: ConnId) -> bool {
-        let conn = &mut self.conns[id];
-        if self.config.has_required_scheme(conn.client.identities()) || conn.client.is_internal() {
+        let (rules, conn) = (&self.config.authentication, &mut self.conns[id]);
+        if rules.has_required_scheme(conn.client.identities()) || conn.client.is_internal() {
             return true;
         }
-        if self.config.only_report && conn.client.report_once() {
-            let (session, schemes) = (conn.session.id().0, self.config.required_schemes.join(", "));
+        if rules.only_report && conn.client.report_once() {
+            let (session, schemes) = (conn.session.id().0, rules.required_schemes.join(", "));
             let why = format!("session 0x{session:x} has not authenticated with {schemes}, and would be rejected");
             self.notices.add_auth_failure(AuthFailure { client: conn.client.peer(), scheme: "", why });
         }
-        self.config.only_report
+        rules.only_report
     }
 
     /// Handles a SASL token.
@@ -101,7 +130,7 @@ impl Frontend {
             return self.close(id);
         };
         let login = &mut self.conns[id].sasl;
-        let Some(sasl) = &self.config.sasl else {
+        let Some(sasl) = &self.config.authentication.sasl else {
             // Java's client continues without SASL after this reply.
             if login.tolerates_unused_token() {
                 return self.send_token(id, xid, None, ErrorCode::Ok);
@@ -137,7 +166,10 @@ impl Frontend {
     }
 
     fn answer_sasl(&mut self, id: ConnId, xid: i32, answer: Result<Answer, String>) {
-        let Some(sasl) = self.config.sasl.clone() else { return self.close(id) };
+        let Some(sasl) = self.config.authentication.sasl.clone() else { return self.close(id) };
+        if !answer.as_ref().is_ok_and(|answer| answer.principal.is_none()) {
+            self.conns[id].sasl.end();
+        }
         let outcome = answer.and_then(|answer| match &answer.principal {
             Some(principal) => Ok((answer.token, sasl.identities(principal)?)),
             None => Ok((answer.token, Vec::new())),
@@ -150,7 +182,7 @@ impl Frontend {
             }
             Err(why) => {
                 self.note_failure(id, "SASL", why);
-                let is_required = self.config.required_schemes.iter().any(|scheme| scheme == "sasl");
+                let is_required = self.config.authentication.required_schemes.iter().any(|scheme| scheme == "sasl");
                 let error = match (is_required, sasl.allow_failed) {
                     (true, _) => ErrorCode::SessionClosedRequireSaslAuth,
                     (false, true) => ErrorCode::Ok,

@@ -33,10 +33,10 @@ impl Frontend {
         id
     }
 
-    /// Marks the connection as TLS, and adds the identities of its client's certificate.
+    /// Marks the connection as TLS, and adds the identity of its client's certificate.
     pub fn secured(&mut self, id: ConnId, identities: Vec<Id>) {
         if let Some(conn) = self.conns.get_mut(id) {
-            conn.client.secure(identities);
+            conn.client.secure(self.config.authentication.grant(identities));
         }
     }
 

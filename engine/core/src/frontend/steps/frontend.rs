@@ -12,7 +12,7 @@ use crate::frontend::scheduling::{Congestion, HeldReads, Scheduler, WriteWindow}
 use crate::ids::{ConnId, Instant};
 use crate::invariant::{Violation, require};
 use crate::memory::{Budgets, MemoryLimits};
-use crate::sasl::Sasl;
+use crate::prepare::LiveChecks;
 use crate::watch::{WatchFilter, WatchTable};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -108,13 +108,9 @@ impl Frontend {
         self.config.limits = limits;
     }
 
-    /// Replaces the SASL users. Clients that have authenticated keep their identities.
-    pub fn set_sasl(&mut self, sasl: Option<Arc<Sasl>>) {
-        self.config.sasl = sasl;
-    }
-
-    pub fn set_enforce_quota(&mut self, enforce: bool) {
-        self.config.prepare.enforce_quota = enforce;
+    /// Replaces the checks of a write that a reload may change.
+    pub fn set_live_checks(&mut self, checks: LiveChecks) {
+        self.config.prepare.set_live_checks(checks);
     }
 
     /// Applies this frontend's share of the limits, as one of `frontends`, and returns it for the sockets.

@@ -149,7 +149,7 @@ impl Frontend {
     /// # Errors
     /// Those that the client would get.
     pub fn visible<'t>(&'t self, tree: &'t Tree, path: &str, who: &[Id]) -> Result<VisibleNode<'t>, ErrorCode> {
-        if !self.config.only_report && !self.config.has_required_scheme(who) {
+        if !self.config.authentication.admits(who) {
             return Err(ErrorCode::SessionClosedRequireSaslAuth);
         }
         VisibleNode::read(&self.config, tree, path, who)

@@ -303,7 +303,7 @@ impl Replica {
             }
             Input::LogSpaceLow(is_low) => self.zab.set_space_low(is_low),
             Input::MemoryPressure(pressure) => self.allowances.set_pressure(pressure),
-            Input::EnforceQuota(is_on) => self.config.prepare.enforce_quota = is_on,
+            Input::LiveChecks(checks) => self.config.prepare.set_live_checks(checks),
             Input::Stalling(is_stalling) => self.zab.set_stalling(is_stalling),
             Input::Oracle { permits } => self.zab.set_oracle(permits),
             Input::SnapshotEnded => self.snapshots.ended(),

@@ -21,6 +21,8 @@ pub(super) struct BrowserSession {
     pub(super) token: String,
     /// Identities that the user has proved with a password.
     pub(super) identities: Vec<Id>,
+    /// Generation of the authentication rules that have granted them.
+    generation: u64,
     last_used_at: Instant,
 }
 
@@ -54,9 +56,14 @@ impl BrowserSessions {
         Some(session.clone())
     }
 
-    pub(super) fn create(&self, identities: Vec<Id>) -> BrowserSession {
-        let session =
-            BrowserSession { key: random_token(), token: random_token(), identities, last_used_at: Instant::now() };
+    pub(super) fn create(&self, identities: Vec<Id>, generation: u64) -> BrowserSession {
+        let session = BrowserSession {
+            key: random_token(),
+            token: random_token(),
+            identities,
+            generation,
+            last_used_at: Instant::now(),
+        };
         let mut by_key = self.by_key.lock();
         by_key.retain(|_, session| session.last_used_at.elapsed() < IDLE_TIMEOUT);
         if by_key.len() >= MAX_SESSIONS {
@@ -82,9 +89,12 @@ pub(super) fn cookie_name(context: &AdminContext) -> String {
     format!("ringkeeper-console-{port}-{}", context.server.ensemble.as_ref().map_or(0, |ensemble| ensemble.id))
 }
 
-/// Returns the session that the request's cookie names, and resets its idle time.
+/// Returns the session that the request's cookie names, without the rights that a reload has taken away. Resets its idle
+/// time.
 pub(super) fn resume_from_cookie(request: &Request, context: &AdminContext) -> Option<BrowserSession> {
-    context.console.browser_sessions.resume(request.cookie(&cookie_name(context))?)
+    let session = context.console.browser_sessions.resume(request.cookie(&cookie_name(context))?)?;
+    let identities = context.server.live.current().authentication.remaining(&session.identities, session.generation);
+    Some(BrowserSession { identities, ..session })
 }
 
 #[cfg(test)]
@@ -94,7 +104,7 @@ mod tests {
     #[test]
     fn session_is_found_by_its_cookie_until_logout() {
         let sessions = BrowserSessions::default();
-        let session = sessions.create(vec![Id::new("digest", "anna:x")]);
+        let session = sessions.create(vec![Id::new("digest", "anna:x")], 0);
         let found = sessions.resume(&session.key).unwrap();
         assert_eq!(found.identities, session.identities);
         assert!(
@@ -107,14 +117,14 @@ mod tests {
     #[test]
     fn the_number_of_sessions_is_limited() {
         let sessions = BrowserSessions::default();
-        let first = sessions.create(Vec::new());
-        let second = sessions.create(Vec::new());
+        let first = sessions.create(Vec::new(), 0);
+        let second = sessions.create(Vec::new(), 0);
         sessions.resume(&first.key).unwrap();
-        let logged_in = sessions.create(vec![Id::new("digest", "anna:x")]);
+        let logged_in = sessions.create(vec![Id::new("digest", "anna:x")], 0);
         sessions.resume(&first.key).unwrap();
-        (3..=MAX_SESSIONS).for_each(|_| drop(sessions.create(Vec::new())));
+        (3..=MAX_SESSIONS).for_each(|_| drop(sessions.create(Vec::new(), 0)));
         assert!(sessions.resume(&first.key).is_some() && sessions.resume(&second.key).is_none());
-        (0..2 * MAX_SESSIONS).for_each(|_| drop(sessions.create(Vec::new())));
+        (0..2 * MAX_SESSIONS).for_each(|_| drop(sessions.create(Vec::new(), 0)));
         assert!(sessions.resume(&first.key).is_none() && sessions.resume(&logged_in.key).is_some());
     }
 }

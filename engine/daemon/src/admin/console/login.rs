@@ -21,7 +21,7 @@ const LOGGED_USER_CHARS: usize = 128;
 fn needs_sasl(AdminContext { server, .. }: &AdminContext, identities: &[Id]) -> bool {
     let is_admitted =
         |identities: &[Id]| !lacks_authentication(server, identities) && !lacks_certificate(server, identities);
-    server.live.current().sasl.is_some()
+    server.live.current().authentication.sasl.is_some()
         && !is_admitted(identities)
         && is_admitted(&[identities, &[Id::new("sasl", "")]].concat())
 }
@@ -37,7 +37,7 @@ fn session_response(call: &ConsoleRequest<'_>, session: &BrowserSession) -> Resp
         "identities": names,
         "super": identities.iter().any(|id| &*id.scheme == "super"),
         "mayWrite": call.context.settings.console_writes,
-        "hasSasl": call.context.server.live.current().sasl.is_some(),
+        "hasSasl": call.context.server.live.current().authentication.sasl.is_some(),
         "needsSasl": needs_sasl(call.context, &identities),
         "hasDigest": call.context.digest_algorithm.is_some(),
     })));
@@ -58,7 +58,7 @@ pub(super) fn start_session(call: &ConsoleRequest<'_>) -> Response {
         );
     }
     let session =
-        call.browser_session.clone().unwrap_or_else(|| call.context.console.browser_sessions.create(Vec::new()));
+        call.browser_session.clone().unwrap_or_else(|| call.context.console.browser_sessions.create(Vec::new(), 0));
     session_response(call, &session)
 }
 
@@ -84,9 +84,10 @@ pub(super) fn log_in(call: &ConsoleRequest<'_>, session: &BrowserSession, body: 
         let reason = "the request body must be a JSON object with the strings scheme, user and password";
         return error(Status::BAD_REQUEST, reason);
     };
+    let rules = &context.server.live.current().authentication;
     let authenticated = match scheme.as_str() {
         _ if user.is_empty() => None,
-        "sasl" => context.server.live.current().sasl.as_ref().and_then(|sasl| sasl.log_in(user, password)),
+        "sasl" => rules.log_in(user, password),
         _ => context.digest_identities(&format!("{user}:{password}")),
     };
     let Some(identities) = authenticated else {
@@ -96,10 +97,10 @@ pub(super) fn log_in(call: &ConsoleRequest<'_>, session: &BrowserSession, body: 
     };
     // A new cookie prevents session fixation.
     context.console.browser_sessions.remove(session);
-    session_response(call, &context.console.browser_sessions.create(identities))
+    session_response(call, &context.console.browser_sessions.create(identities, rules.generation))
 }
 
 pub(super) fn log_out(call: &ConsoleRequest<'_>, session: &BrowserSession) -> Response {
     call.context.console.browser_sessions.remove(session);
-    session_response(call, &call.context.console.browser_sessions.create(Vec::new()))
+    session_response(call, &call.context.console.browser_sessions.create(Vec::new(), 0))
 }

@@ -2,7 +2,6 @@
 
 use super::Worker;
 use super::role::ClientState;
-use ringkeeper_config::keys;
 use ringkeeper_core::frontend::Frontend;
 use ringkeeper_core::memory::Budgets;
 use ringkeeper_core::replica::Input;
@@ -27,13 +26,12 @@ impl Worker {
             self.context.progress.set_loading(replica.io.load_progress());
         }
         self.live.apply_changes(|current| {
-            let enforces_quota = current.settings.is_on(&keys::ENFORCE_QUOTA);
             if let Some(frontend) = event_loop.frontend() {
-                frontend.set_sasl(current.sasl.clone());
-                frontend.set_enforce_quota(enforces_quota);
+                frontend.set_authentication(current.authentication.clone());
+                frontend.set_live_checks(current.checks);
             }
             if let Some(replica) = event_loop.replica() {
-                replica.io.inputs.extend([Input::EnforceQuota(enforces_quota)]);
+                replica.io.inputs.extend([Input::LiveChecks(current.checks)]);
             }
         });
         self.limit_memory(event_loop);
