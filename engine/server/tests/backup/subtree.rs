@@ -185,7 +185,7 @@ fn a_large_restore_keeps_a_copy_of_its_source_until_it_is_complete() {
 
 #[test]
 fn stored_subtree_files_are_restored() {
-    for commit in ["f2c97965", "3bff2f8b", "fd10e7ea"] {
+    for commit in ["f2c97965", "3bff2f8b", "fd10e7ea", "b9530fb0"] {
         let server = finalized(&[("extendedTypesEnabled", "true")]);
         restore(&server, &fixture_path(commit, "app.subtree"), &[]);
         let (data, stat) = Client::connect(server.addr()).get("/app/kept", false).unwrap();

@@ -291,7 +291,7 @@ fn the_leadership_moves_while_an_ensemble_is_upgraded() {
 // `RINGKEEPER_BIN=program RINGKEEPER_STORE_AS=commit cargo test -p ringkeeper --test all upgrade::store_release -- --ignored`
 
 /// The commits with a stored ensemble and its backup: the releases, and the first one with all of format level 2.
-const RELEASES: [&str; 5] = ["8a12d00e", "76ae192b", "f2c97965", "3bff2f8b", "fd10e7ea"];
+const RELEASES: [&str; 6] = ["8a12d00e", "76ae192b", "f2c97965", "3bff2f8b", "fd10e7ea", "b9530fb0"];
 /// Small segments and frequent snapshots: there are several of both in little space.
 const SMALL: Settings<'static> =
     &[("log.segment.bytes", "1048576"), ("snapCount", "300"), ("maxSessionTimeout", "86400000")];
