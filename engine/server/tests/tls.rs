@@ -39,6 +39,16 @@ impl TlsServer {
         TlsServer { server, tls_files, addr: (Ipv4Addr::LOCALHOST, port).into() }
     }
 
+    /// Restarts the server with variables that name a proxy for all hosts. Its responses are empty.
+    fn with_proxy_variables(mut self) -> TlsServer {
+        let proxy = serve(Vec::new()).replace("/authority.crl", "");
+        self.server.environment.extend(["ALL_PROXY", "HTTPS_PROXY", "HTTP_PROXY"].map(|name| (name, (&proxy).into())));
+        self.server.environment.extend(["NO_PROXY", "no_proxy"].map(|name| (name, "other.example".into())));
+        self.server.stop();
+        self.server.restart();
+        self
+    }
+
     /// Opens a session as a client that trusts this CA.
     fn try_connect(&self, trusted: &CertificateAuthority, identity: Option<&Identity>) -> Result<Client, ConnectError> {
         let stream = trusted.connect(self.addr, identity).map_err(|_| ConnectError::NoResponse)?;
@@ -331,7 +341,7 @@ fn serve(bytes: Vec<u8>) -> String {
 
 #[test]
 fn certificates_revoked_by_a_crl_are_rejected() {
-    let mut secure = TlsServer::start(&[]);
+    let mut secure = TlsServer::start(&[]).with_proxy_variables();
     let ca = CertificateAuthority::new("lists");
     let url = serve(ca.revoked(&[3]).0);
     let [good, bad] = [2, 3].map(|number| ca.issue_numbered("app", number, &url));
@@ -386,7 +396,8 @@ fn certificates_revoked_by_ocsp_are_rejected() {
     let mut responder = responder.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
 
     let trust = dir.path().join("ca.pem");
-    let secure = TlsServer::start(&[("ssl.ocsp", "true"), ("ssl.trustStore.location", trust.to_str().unwrap())]);
+    let secure = TlsServer::start(&[("ssl.ocsp", "true"), ("ssl.trustStore.location", trust.to_str().unwrap())])
+        .with_proxy_variables();
     let (server, ca) = (format!("localhost:{}", secure.addr.port()), secure.tls_files.path("ca.pem"));
     let is_let_in = |name: &str| {
         let own = dir.path().join(name);

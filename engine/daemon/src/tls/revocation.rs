@@ -91,8 +91,9 @@ fn send_requests(ocsp_requests: Vec<OcspRequest>, revocations: &Revocations, sch
     }
 }
 
+/// Ignores proxy variables, as Java does. ureq would apply even `HTTPS_PROXY` to an `http://` URL.
 fn agent() -> Agent {
-    Agent::config_builder().timeout_global(Some(HTTP_TIMEOUT)).build().into()
+    Agent::config_builder().proxy(None).timeout_global(Some(HTTP_TIMEOUT)).build().into()
 }
 
 fn post(ocsp_request: &OcspRequest) -> Result<Vec<u8>, ureq::Error> {
