@@ -45,6 +45,10 @@ impl Takeover {
     /// they know the old ones.
     fn begin_with(settings: Settings<'_>, same_ports: bool) -> Takeover {
         let old = Ensemble::of(&Plan { target: Target::ZooKeeper, settings, ..Plan::default() });
+        Takeover::of(old, settings, same_ports)
+    }
+
+    fn of(old: Ensemble, settings: Settings<'_>, same_ports: bool) -> Takeover {
         let from: Vec<String> = (0..old.len()).map(|at| old.line(at)).collect();
         let own = [ADMIN, SUPER, ("takeover.from", &from.join(",")), ("ensemble.hold.clients.ms", "20000")];
         let mut new = Ensemble::prepare(&Plan { settings: &[settings, &own].concat(), ..Plan::default() });
@@ -73,6 +77,13 @@ impl Takeover {
 
     fn to(&self) -> String {
         self.new.iter().map(|server| server.admin().to_string()).collect::<Vec<_>>().join(",")
+    }
+
+    /// Returns the lines about Curator that `check` and `fence --dry-run` print.
+    fn curator_warnings(&self) -> [Option<String>; 2] {
+        let check = command(&[&"takeover", &"check", &config(&self.new[0])]);
+        [check, self.command(0, "fence", &["--dry-run"])]
+            .map(|mut command| stdout_of(&mut command).lines().find(|line| line.contains("Curator")).map(str::to_owned))
     }
 
     fn fence(&self, at: usize) -> ProgramOutput {
@@ -287,6 +298,7 @@ fn copy_survives_failures_of_either_ensemble() {
     let check = stdout_of(&mut command(&[&"takeover", &"check", &"--from", &from.join(",")]));
     assert!(check.contains("3.5 or later") && check.contains("nothing was changed"), "{check}");
     assert!(check.contains("access     ip 1\n"), "{check}");
+    assert_eq!(ensembles.curator_warnings(), [None, None], "the entries have no client ports");
 
     // Release 0.3.0 exported the stop marker of a rollback.
     Client::connect(ensembles.old[ensembles.old.leader()].addr()).create("/zookeeper/ended", b"", 0).unwrap();
@@ -295,6 +307,20 @@ fn copy_survives_failures_of_either_ensemble() {
     ensembles.new[2].wipe();
     ensembles.new[2].launch();
     ensembles.new[2].wait_for("delete /zookeeper/ended");
+}
+
+#[test]
+fn check_and_dry_run_warn_that_curator_keeps_the_addresses_in_zookeepers_entries() {
+    if !is_available("check_and_dry_run_warn_that_curator_keeps_the_addresses_in_zookeepers_entries") {
+        return;
+    }
+    let old = Ensemble::of(&Plan { target: Target::ZooKeeper, client_ports: true, ..Plan::default() });
+    let ensembles = Takeover::of(old, &[], false);
+    let [check, dry_run] = ensembles.curator_warnings().map(Option::unwrap);
+    assert_eq!(check, dry_run);
+    for part in ["warning ", "never find new addresses", "ensembleTracker(false)", "ZooKeeper's own addresses"] {
+        assert!(check.contains(part), "{check}");
+    }
 }
 
 /// The new servers have the settings of the old ones for TLS and logins, as in a copied `zoo.cfg`.

@@ -142,15 +142,7 @@ fn print_acl_schemes(tree: &Tree) {
 
 /// Returns what clients will notice of a takeover.
 fn client_warnings(tree: &Tree, members: &OldMembers, max_buffer: usize) -> Vec<String> {
-    let mut warnings = Vec::new();
-    if members.servers.values().any(|member| member.client_port.is_some()) {
-        warnings.push(
-            "the server.N entries have client ports, so Curator replaces its connection string by the old servers. \
-             Unless the new servers get the same addresses, set ensembleTracker(false), or those clients lose their \
-             sessions"
-                .to_owned(),
-        );
-    }
+    let mut warnings = Vec::from_iter(curator_warning(members).map(str::to_owned));
     let mut large = nodes(tree).filter(|(_, node)| node.data().is_some_and(|data| data.len() > max_buffer));
     if let Some((path, _)) = large.next() {
         warnings.push(format!(
@@ -160,6 +152,15 @@ fn client_warnings(tree: &Tree, members: &OldMembers, max_buffer: usize) -> Vec<
         ));
     }
     warnings
+}
+
+/// Curator's ensemble tracker reads the entries from `/zookeeper/config`, and ignores those without a client port.
+pub(super) fn curator_warning(members: &OldMembers) -> Option<&'static str> {
+    members.servers.values().any(|member| member.client_port.is_some()).then_some(
+        "default Curator clients never find new addresses: they replace their connection string with the client \
+         addresses in ZooKeeper's server.N entries. Before the cutover, restart them with ensembleTracker(false), \
+         unless the new servers take over on ZooKeeper's own addresses",
+    )
 }
 
 /// Counts ACL entries by scheme, ignoring open ACLs and the `/zookeeper` subtree.

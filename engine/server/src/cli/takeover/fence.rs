@@ -2,6 +2,7 @@
 //! unusable for ZooKeeper, hands the end of its log to Ringkeeper's servers, and has them decide to take over once all
 //! voters are fenced.
 
+use super::check::{LOCAL_SESSIONS_WARNING, curator_warning};
 use super::cutover::Cutover;
 use super::flags::{Credentials, TO_HELP};
 use super::new_server::NewServer;
@@ -163,8 +164,9 @@ fn dry_run(server: &OldServer, survey: &Survey) -> anyhow::Result<ExitCode> {
     let log = log?;
     println!("checked    server {} (0x{:x})", server.id(), log.last);
     survey.errors.iter().for_each(|error| println!("warning    {error}"));
-    if server.config.is_on("localSessionsEnabled") {
-        println!("warning    {}", super::check::LOCAL_SESSIONS_WARNING);
+    let local_sessions = server.config.is_on("localSessionsEnabled").then_some(LOCAL_SESSIONS_WARNING);
+    for warning in curator_warning(&server.config.members).into_iter().chain(local_sessions) {
+        println!("warning    {warning}");
     }
     println!("ready      nothing was changed");
     Ok(ExitCode::SUCCESS)
