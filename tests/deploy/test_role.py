@@ -14,6 +14,7 @@ from hosts import HERE, OPERATOR, SERVERS, TIMEOUT, Host, wait_until
 from page import DEPLOY, blocks, follow, tool
 
 PLAYBOOK = "ansible-playbook -i inventory.yml release/deploy/ansible/site.yml"
+JAAS_FILE = "/etc/ringkeeper/jaas.conf"
 [PREPARE] = blocks(DEPLOY, "1. Prepare the hosts")
 INVENTORY, RUN_PLAYBOOK, _ = blocks(DEPLOY, "With Ansible")
 CREDENTIALS = blocks("security", "Create certificates", "Create passwords")
@@ -41,9 +42,14 @@ def preview(cluster: dict[str, Host], **variables: object) -> str:
     return played.stdout
 
 
-def restarts(output: str) -> list[str]:
-    tasks = [task for task in output.split("TASK [ringkeeper : ") if task.startswith("Start or restart")]
+def changed_by(name: str, output: str) -> list[str]:
+    """The hosts that the task with this name has changed."""
+    tasks = [task for task in output.split("TASK [ringkeeper : ") if task.startswith(f"{name}]")]
     return sorted(re.findall(r"^changed: \[(\w+)\]", "".join(tasks), re.MULTILINE))
+
+
+def restarts(output: str) -> list[str]:
+    return changed_by("Start or restart the server", output)
 
 
 def install_stopped(cluster: dict[str, Host], package: Path) -> None:
@@ -79,6 +85,20 @@ def check_rolling_restart(cluster: dict[str, Host], **variables: object) -> None
     after = starts(cluster)
     assert all(after[name] > before[name] for name in SERVERS)
     assert sorted(SERVERS, key=after.__getitem__) == ["zk1", "zk3", "zk2"]
+
+
+def check_reload(cluster: dict[str, Host], **variables: object) -> None:
+    before = starts(cluster), [cluster[name].unit("MainPID") for name in SERVERS]
+    played = play(cluster, **variables)
+    assert played.returncode == 0 and changed_by("Reload the server", played.stdout) == SERVERS
+    assert (starts(cluster), [cluster[name].unit("MainPID") for name in SERVERS]) == before
+
+
+def in_effect(cluster: dict[str, Host], key: str) -> list[str]:
+    """The value that each server reports."""
+    query = "import socket, sys; s = socket.create_connection((sys.argv[1], 2181)); s.send(b'conf'); print(s.makefile().read())"
+    reports = [cluster["admin"].run(f'python3 -c "{query}" {name}') for name in SERVERS]
+    return re.findall(rf"^{key}=(.*)", "".join(reports), re.MULTILINE)
 
 
 def check_nothing_changes(cluster: dict[str, Host], **variables: object) -> None:
@@ -122,6 +142,53 @@ def test_role_deploys_and_rolls_out_changes(cluster: dict[str, Host]) -> None:
     assert all("snapCount=5000\n" in configuration for configuration in configurations(cluster).values())
 
 
+def test_role_restarts_only_if_a_reload_is_not_enough(cluster: dict[str, Host]) -> None:
+    admin = cluster["admin"]
+    follow(admin, PREPARE, INVENTORY, RUN_PLAYBOOK)
+    live = {"maxClientCnxns": 77}
+    tool(admin, "openssl rand -hex 16 >super.password")
+    check_reload(cluster, ringkeeper_settings=live)
+    assert in_effect(cluster, "maxClientCnxns") == ["77"] * 3
+    as_super = 'RINGKEEPER_AUTH="digest:super:$(cat super.password)"'
+    tool(admin, f"{as_super} ringkeeper cli create /closed '' digest:nobody:x:cdrwa")
+    for name in SERVERS:
+        tool(admin, f"{as_super} ringkeeper cli -s {name} sync /; {as_super} ringkeeper cli -s {name} get /closed")
+        tool(admin, f"! ringkeeper cli -s {name} get /closed")
+    check_nothing_changes(cluster, ringkeeper_settings=live)
+
+    def restarted_by_a_run(**wanted: object) -> list[str]:
+        before = starts(cluster)
+        assert play(cluster, ringkeeper_settings=wanted).returncode == 0
+        return [name for name, time in starts(cluster).items() if time != before[name]]
+
+    # Interrupted runs have written the file. One has also reloaded a server, and one has not.
+    edit = "sed -i '/^maxClientCnxns/a maxSessionTimeout=50000' /etc/ringkeeper/zoo.cfg"
+    cluster["zk1"].run(f"{edit}; systemctl reload ringkeeper")
+    cluster["zk2"].run(edit)
+    assert restarted_by_a_run(**live, maxSessionTimeout=50000) == SERVERS
+    assert in_effect(cluster, "maxSessionTimeout") == ["50000"] * 3
+
+    # The same with a live setting, while the other servers get a new environment and a drop-in.
+    cluster["zk1"].run("sed -i 's/^maxClientCnxns=.*/maxClientCnxns=78/' /etc/ringkeeper/zoo.cfg")
+    cluster["zk2"].run("echo EXAMPLE=1 >>/etc/default/ringkeeper")
+    cluster["zk3"].write("/etc/systemd/system/ringkeeper.service.d/own.conf", "[Service]\nEnvironment=EXAMPLE=1\n")
+    assert restarted_by_a_run(maxClientCnxns=78, maxSessionTimeout=50000) == ["zk2", "zk3"]
+    assert in_effect(cluster, "maxClientCnxns") == ["78"] * 3
+    assert all(cluster[name].succeeds(f"grep -qz EXAMPLE=1 /proc/{cluster[name].unit('MainPID')}/environ") for name in ("zk2", "zk3"))
+
+    # Only root can read this file, so it passes the role's validation. The second run finds zoo.cfg unchanged.
+    tool(admin, f"{as_super} ringkeeper members lead 2")
+    for name in SERVERS:
+        cluster[name].write(JAAS_FILE, 'Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_app="secret"; };')
+        cluster[name].run(f"chmod 600 {JAAS_FILE}")
+    started = starts(cluster)
+    for _ in range(2):
+        unusable = {"maxClientCnxns": 78, "maxSessionTimeout": 50000, "java.security.auth.login.config": JAAS_FILE}
+        assert "Unable to reload" in failure(cluster, ringkeeper_settings=unusable)
+        assert [name for name, text in configurations(cluster).items() if JAAS_FILE in text] == ["zk1"]
+    assert starts(cluster) == started
+
+
 def test_role_deploys_under_memory_pressure(cluster: dict[str, Host]) -> None:
     admin = cluster["admin"]
     follow(admin, PREPARE, INVENTORY, RUN_PLAYBOOK)
@@ -134,7 +201,7 @@ def test_role_deploys_under_memory_pressure(cluster: dict[str, Host]) -> None:
     cluster["zk3"].run("echo memory.limit.bytes=1000 >>/etc/ringkeeper/zoo.cfg; systemctl reload ringkeeper")
     warnings = ["zk3:2181: memory pressure: ", "zk2:2181: memory pressure on server 3"]
     wait_until("both warnings", lambda: all(map(status().__contains__, warnings)))
-    check_rolling_restart(cluster, ringkeeper_settings={"memory.limit.bytes": 1 << 30}, ringkeeper_health_retries=15)
+    check_rolling_restart(cluster, ringkeeper_settings={"memory.limit.bytes": 1 << 30, "snapCount": 5000}, ringkeeper_health_retries=15)
     tool(admin, "ringkeeper status")
 
     # A rollout also finishes if the restarted servers are under pressure.
@@ -235,15 +302,15 @@ def test_role_keeps_the_protections_of_hosts_secured_by_hand(cluster: dict[str, 
     follow(admin, PREPARE, *blocks(DEPLOY, "2. Install", "The super user"), *blocks("security", "Create certificates", "A new ensemble"))
     follow(admin, *blocks(DEPLOY, "Copy it to the hosts"), *blocks("security", "Connect the tools"))
     # In ZooKeeper 3.10's form, only the entry names the TLS port.
-    cluster["zk3"].run("sed -i '/^secureClientPort/d; s/;2281/;;2281/' /etc/ringkeeper/zoo.cfg")
+    cluster["zk3"].run("sed -i '/^secureClientPort/d; s/;2181/;;2181/' /etc/ringkeeper/zoo.cfg")
     follow(admin, blocks(DEPLOY, "6. Start")[0])
     started, configured = starts(cluster), configurations(cluster)
 
-    # The inventory of an open ensemble, and then all security settings but the default client port.
+    # The inventory of an open ensemble, and then all security settings but another client port.
     follow(admin, INVENTORY)
     assert "lacks secureClientPort, sslQuorum" in failure(cluster)
     follow(admin, *SECURED_INVENTORY)
-    assert len(re.findall(r"fatal: .*Port 2181 would accept plaintext", failure(cluster, ringkeeper_client_port=2181))) == 3
+    assert len(re.findall(r"fatal: .*Port 2182 would accept plaintext", failure(cluster, ringkeeper_client_port=2182))) == 3
     assert (starts(cluster), configurations(cluster)) == (started, configured)
 
     # A wrong CA in the same file is never loaded.
@@ -265,7 +332,7 @@ def test_role_keeps_the_protections_of_hosts_secured_by_hand(cluster: dict[str, 
     failure(cluster, ringkeeper_health_retries=2)
     assert [name for name, time in starts(cluster).items() if time != started[name]] == ["zk1"]
     assert cluster["zk1"].run("cat /etc/ringkeeper/zoo.cfg.*~") == configured["zk1"]
-    follow(admin, "ringkeeper cli -s zk2:2281 create /quorum", *SECURED_INVENTORY)
+    follow(admin, "ringkeeper cli -s zk2:2181 create /quorum", *SECURED_INVENTORY)
     follow(admin, "sed -i 's/audit.enable: true/audit.enable: null/' group_vars/ringkeeper.yml", RUN_PLAYBOOK)
     assert "audit" not in configurations(cluster)["zk2"]
     check_secured(cluster)
@@ -278,9 +345,12 @@ def test_role_closes_the_plaintext_port_of_a_running_ensemble(cluster: dict[str,
     for name in SERVERS:
         tool(admin, f"cd {name}; mv server.pem both; openssl pkey -in both -out key.pem; openssl x509 -in both -out server.pem")
     tool(admin, "sed -i '/server.pem/{p; s/server.pem/key.pem/g; s/location/keyPath/}' group_vars/ringkeeper.yml")
-    assert play(cluster, ringkeeper_client_port=2181).returncode == 0
+    follow(admin, "sed -i '/secureClientPort/s/2181/2281/' group_vars/ringkeeper.yml", "RINGKEEPER_SERVERS=zk1:2281,zk2:2281,zk3:2281")
+    follow(admin, RUN_PLAYBOOK)
     cluster["zk1"].run("ringkeeper status zk1:2181")
-    follow(admin, *blocks("security", "TLS for clients"), RUN_PLAYBOOK, "ringkeeper status")
+    # Only the `server.N` entries change, which a reload does not report.
+    follow(admin, *blocks("../reference/certificates", "A separate TLS port"))
+    follow(admin, "echo 'ringkeeper_client_port: 2281' >>group_vars/ringkeeper.yml", RUN_PLAYBOOK, "ringkeeper status")
     check_secured(cluster)
 
 
@@ -291,6 +361,9 @@ def test_role_upgrades_and_downgrades_with_tls_only(cluster: dict[str, Host], ol
     follow(admin, PREPARE, INVENTORY, *CREDENTIALS, *SECURED_INVENTORY)
     assert play(cluster, ringkeeper_package="/tmp/old.deb").returncode == 0
     old = programs(cluster)
+    # A release before 0.7.0 does not report what its reload leaves undone.
+    tool(admin, "echo '  snapCount: 5000' >>group_vars/ringkeeper.yml")
+    check_rolling_restart(cluster, ringkeeper_package="/tmp/old.deb")
     assert restarts(preview(cluster)) == SERVERS
     check_rolling_restart(cluster)
     assert programs(cluster).isdisjoint(old)

@@ -35,6 +35,7 @@ def main() -> None:
     module.exit_json(
         changed=current.settings != wanted.settings,
         diff={"before_header": str(CONFIG_FILE), "before": shown(current, current), "after": shown(wanted, current)},
+        changes_plaintext_port=current.plaintext_port() != wanted.plaintext_port(),
         lost=lost_protections(current, wanted, {normalized(key) for key in module.params["stated"]}),
     )
 

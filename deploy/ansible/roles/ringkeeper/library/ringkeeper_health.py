@@ -1,4 +1,4 @@
-"""Ansible module: ranks this host's server by its state, and fails if the ensemble is not healthy."""
+"""Ansible module: ranks this host's server, names its settings that await a restart, and fails if the ensemble is not healthy."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def main() -> None:
         problems += problems_of(hosts[server], reports[server])
     if problems:
         module.fail_json(msg=". ".join(problems), any_response=any(report.responds for report in reports.values()))
-    module.exit_json(rank=rank(reports[own]))
+    module.exit_json(rank=rank(reports[own]), awaiting_restart=reports[own].awaiting_restart)
 
 
 def problems_of(host: str, report: Report) -> list[str]:

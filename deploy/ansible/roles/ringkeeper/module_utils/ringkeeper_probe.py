@@ -34,6 +34,8 @@ class Report(NamedTuple):
     state: str
     # Without memory pressure, which does not stop a rollout.
     warnings: list[str]
+    # The settings that its last reload could not apply. None if it does not serve, or if the program is older than 0.7.0.
+    awaiting_restart: list[str] | None = None
 
 
 def transports(*configs: Config) -> list[Transport]:
@@ -80,7 +82,8 @@ def status(hosts: dict[str, str], transport: Transport) -> dict[str, Report]:
         if found["state"].startswith(NOT_SERVING):
             reports[server] = Report(True, False, found["state"], [])
         elif found["serves"]:
-            reports[server] = Report(True, True, found["state"], blocking_warnings(found["server"], health["next"]))
+            warnings = blocking_warnings(found["server"], health["next"])
+            reports[server] = Report(True, True, found["state"], warnings, found.get("awaitingRestart"))
         else:
             reports[server] = Report(False, False, f"port {transport.port}: {found['state']}", [])
     return reports

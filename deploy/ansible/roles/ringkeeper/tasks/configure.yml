@@ -1,5 +1,5 @@
 ---
-# Configures and checks an installed server, and starts or restarts it if necessary.
+# Configures and checks an installed server, and starts, reloads or restarts it if necessary.
 
 - name: Create the directories
   ansible.builtin.file:
@@ -48,6 +48,15 @@
     mode: "0644"
     force: false
 
+# With reconfigEnabled, a reload ignores the server.N entries, although a server's own decides whether a start opens that port.
+- name: Record that the plaintext port needs a restart
+  ansible.builtin.file:
+    path: "{{ ringkeeper_restart_marker }}"
+    state: touch
+    mode: "0644"
+  register: ringkeeper_marked
+  when: ringkeeper_waiting and ringkeeper_comparison.changes_plaintext_port
+
 - name: Write the configuration, if it is valid and agrees with the server's ID
   ansible.builtin.template:
     src: zoo.cfg.j2
@@ -61,20 +70,35 @@
   # It has secrets. compare.yml shows the other changes.
   diff: false
 
-# Not a handler: this also finds a restart that an interrupted run has left undone.
-- name: Check whether the server runs the installed program and configuration # noqa: command-instead-of-module
+# Not a handler: this also finds a restart that an interrupted run has left undone. The directories show removed drop-ins.
+- name: Check whether the server runs the installed program and unit
   ansible.builtin.shell:
     cmd: |
-      systemctl is-active --quiet ringkeeper || exit 1
-      test "$(readlink "/proc/$(systemctl show --value --property MainPID ringkeeper)/exe")" = /usr/bin/ringkeeper || exit 1
-      started=$(date +%s --date "$(TZ=UTC systemctl show --value --property ExecMainStartTimestamp ringkeeper)")
-      for file in {{ ringkeeper_config_file }} {{ ringkeeper_drop_in }}; do
-          test "$(stat --format %Z "$file")" -le "$started" || exit 1
+      set -o pipefail
+      show() { TZ=UTC systemctl show --value --property "$1" ringkeeper; }
+      test "$(show ActiveState)" = active || exit 1
+      test "$(readlink "/proc/$(show MainPID)/exe")" = /usr/bin/ringkeeper || exit 1
+      started=$(show ExecMainStartTimestamp)
+      for file in $(show FragmentPath) /{etc,run}/systemd/system/ringkeeper.service.d{,/*.conf} \
+          $(show EnvironmentFiles | cut -d ' ' -f 1) {{ ringkeeper_restart_marker }}; do
+          test ! -e "$file" || test "$(stat --dereference --format %Z "$file")" -le "$(date +%s --date "$started")" || exit 1
       done
-  register: ringkeeper_current
+      echo "$started"
+    executable: /bin/bash
+  register: ringkeeper_started
   changed_when: false
   failed_when: false
   check_mode: false
+
+- name: Note whether the program or the unit needs a restart
+  ansible.builtin.set_fact:
+    ringkeeper_needs_restart: >-
+      {{ ringkeeper_started.rc != 0 or ringkeeper_written_drop_in is changed or ringkeeper_marked is changed
+      or (ansible_check_mode and (ringkeeper_copied is changed or ringkeeper_installed.rc != 0)) }}
+
+- name: Try a reload first
+  ansible.builtin.import_tasks: reload.yml
+  when: not ringkeeper_needs_restart
 
 - name: Check the host before a start
   ansible.builtin.command: runuser -u ringkeeper -- ringkeeper doctor {{ ringkeeper_config_file }}
@@ -91,6 +115,4 @@
     name: ringkeeper
     daemon_reload: true
     state: restarted
-  when: >-
-    ringkeeper_current.rc != 0 or ringkeeper_written_config is changed or ringkeeper_written_drop_in is changed
-    or (ansible_check_mode and (ringkeeper_copied is changed or ringkeeper_installed.rc != 0))
+  when: ringkeeper_needs_restart

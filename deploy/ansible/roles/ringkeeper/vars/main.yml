@@ -15,3 +15,5 @@ ringkeeper_config_file: /etc/ringkeeper/zoo.cfg
 ringkeeper_drop_in: /etc/systemd/system/ringkeeper.service.d/directories.conf
 ringkeeper_package_copy: /var/cache/ringkeeper.deb
 ringkeeper_uploads: /etc/ringkeeper/uploads
+ringkeeper_reload_marker: /run/ringkeeper-reloaded
+ringkeeper_restart_marker: /run/ringkeeper-needs-restart
