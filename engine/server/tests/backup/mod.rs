@@ -1,6 +1,7 @@
 //! Tests backups of a server under load, restored to an exact transaction. The server's own snapshots, which other code
 //! makes, give the expected states.
 
+mod history;
 mod random;
 mod stopped_member;
 pub mod subtree;

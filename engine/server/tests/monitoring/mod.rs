@@ -11,5 +11,5 @@ mod provider;
 mod report;
 mod restore;
 mod slow_start;
-mod snapshot;
+pub mod snapshot;
 mod visibility;

@@ -5,6 +5,7 @@ mod options;
 mod pem_files;
 mod secrets;
 mod status;
+mod undo;
 
 use crate::support::ensemble::{Ensemble, Plan};
 use crate::support::pki::TlsFiles;
