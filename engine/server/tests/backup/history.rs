@@ -5,7 +5,7 @@ use crate::monitoring::snapshot::request_snapshot;
 use crate::support::client::Client;
 use crate::support::ensemble::{Ensemble, Plan};
 use crate::support::http::{AUTHORIZATION, send_request};
-use crate::support::program::{ProgramOutput, command, json_object, run};
+use crate::support::program::{ProgramOutput, command, json_object, ringkeeper, run};
 use crate::support::server::{ADMIN, SUPER, Server, Settings, Target, scratch};
 use crate::support::wait_until;
 use ringkeeper_txnlog::snapshot::snapshot_zxid;
@@ -397,6 +397,7 @@ fn a_restore_from_the_history_needs_a_path_and_a_state() {
         assert_eq!(run(line).status, Some(2), "{line}");
     }
     assert_failed(&run("--to-zxid 1"), "no source: pass --from");
+    assert_eq!(ringkeeper(&[&"restore", &"backup", &"--path", &"/app", &"--to-zxid", &"1"]).status, Some(2));
 }
 
 #[test]

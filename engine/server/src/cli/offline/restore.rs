@@ -76,13 +76,13 @@ Exit status: 0 restored or verified, 1 failed, 2 invalid command line.";
 /// Restore a backup to a point in time, into a new data directory or a running ensemble
 #[derive(Args)]
 #[command(after_help = EXAMPLES, group = ArgGroup::new("files").multiple(true))]
-#[command(group = ArgGroup::new("use-of-path").multiple(true).args(["server", "from", "list"]))]
-#[command(group = ArgGroup::new("state-of-path").multiple(true).args(["from", "list", "to_zxid", "to_time"]))]
-#[command(group = ArgGroup::new("source").multiple(true).args(["backup", "from"]))]
+#[command(group = ArgGroup::new("use-of-path").multiple(true), mut_arg("server", |it| it.group("use-of-path")))]
+#[command(group = ArgGroup::new("state-of-path").multiple(true))]
+#[command(group = ArgGroup::new("source").multiple(true))]
 pub(in crate::cli) struct Arguments {
     /// Backup directory, snapshot file, or zoo.cfg or dataDir of a server that does not start
     #[arg(value_name = "BACKUP_DIR|SNAPSHOT|DATA_DIR", required_unless_present = "server", conflicts_with = "server")]
-    #[arg(group = "files")]
+    #[arg(groups = ["files", "source"])]
     backup: Option<PathBuf>,
     #[arg(id = "data-dir", value_name = "DATA_DIR", conflicts_with = "server", help = TARGET_HELP)]
     #[arg(required_unless_present_any = ["list", "verify", "server"])]
@@ -96,7 +96,7 @@ pub(in crate::cli) struct Arguments {
     remote: Remote,
     /// Snapshot or backup directory to restore into the running ensemble; with `--path`, also a server's zoo.cfg or
     /// dataDir [default with `--path` or `--list`: the history of `--server`]
-    #[arg(long, value_name = "SNAPSHOT|BACKUP_DIR", requires = "server")]
+    #[arg(long, value_name = "SNAPSHOT|BACKUP_DIR", requires = "server", groups = ["state-of-path", "source"])]
     pub(super) from: Option<PathBuf>,
     /// With `--server`: restore only this znode and those below it; with `--list`: show their last deletions and
     /// overwrites
@@ -107,14 +107,14 @@ pub(in crate::cli) struct Arguments {
     #[arg(long, requires = "server")]
     pub(super) no_safety_copy: bool,
     /// Restore the state after this transaction [default: the newest]
-    #[arg(long, value_name = "ZXID", value_parser = parse_zxid, conflicts_with = "to_time")]
+    #[arg(long, value_name = "ZXID", value_parser = parse_zxid, conflicts_with = "to_time", group = "state-of-path")]
     to_zxid: Option<u64>,
     /// Restore the state at this time: 2026-11-26T12:00:00Z, or 2026-11-26T12:00:00+01:00 with a UTC offset, or as
     /// `cli stat` prints it [default zone: local time]
-    #[arg(long, value_name = "TIME", value_parser = time::parse)]
+    #[arg(long, value_name = "TIME", value_parser = time::parse, group = "state-of-path")]
     to_time: Option<ParsedTime>,
     /// Only list the states that can be restored
-    #[arg(long)]
+    #[arg(long, groups = ["use-of-path", "state-of-path"])]
     list: bool,
     /// Only check every checksum, replay all transactions, and compare the digests
     #[arg(long, conflicts_with_all = ["data-dir", "server", "list", "to_zxid", "to_time"])]
