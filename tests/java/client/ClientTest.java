@@ -120,11 +120,17 @@ public final class ClientTest {
     private void move(ZooKeeper zk) throws Exception {
         if (servers.size() > 1) {
             zk.updateServerList(hosts);
-            // The client would notice with its next ping. This request, which may get lost, makes it look at once.
-            zk.exists("/", false, (rc, path, ctx, stat) -> { }, null);
-            connections.get(zk).state(KeeperState.Disconnected);
+            awaitDisconnected(zk);
             connections.get(zk).state(KeeperState.SyncConnected);
         }
+    }
+
+    /**
+     * The client may notice a closed socket only when it next sends, so this sends requests, which may get lost. One is not enough
+     * with Netty: if the socket closes while the client writes, the client discards its own wake-up.
+     */
+    private void awaitDisconnected(ZooKeeper zk) throws InterruptedException {
+        connections.get(zk).state(KeeperState.Disconnected, () -> zk.exists("/", false, (rc, path, ctx, stat) -> { }, null));
     }
 
     /** From now on the client reads what others have written by now: its server may have been behind. */
@@ -441,7 +447,7 @@ public final class ClientTest {
         same(one.getSessionId(), two.getSessionId());
         check(Arrays.equals(one.getSessionPasswd(), two.getSessionPasswd()), "the password stays");
         writeTooLate(one, root);
-        first.state(KeeperState.Disconnected);
+        awaitDisconnected(one);
         two.close();
         providers.get(one).hold(false);
         first.state(KeeperState.Expired);
@@ -481,7 +487,7 @@ public final class ClientTest {
         zk.create(root + "/parent/child", null, OPEN, CreateMode.PERSISTENT);
         zk.create(root + "/created", null, OPEN, CreateMode.PERSISTENT);
         writeTooLate(client, root);
-        connection.state(KeeperState.Disconnected);
+        awaitDisconnected(client);
         connection.state(KeeperState.SyncConnected);
         TreeSet<String> got = new TreeSet<>();
         while (got.size() < 4) {

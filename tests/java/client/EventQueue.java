@@ -8,6 +8,7 @@ import org.apache.zookeeper.Watcher;
 final class EventQueue implements Watcher {
     /** Events that do not come within this never come. */
     static final long TIMEOUT_MS = 60_000;
+    private static final long REPEAT_MS = 100;
 
     private final BlockingQueue<WatchedEvent> events = new LinkedBlockingQueue<>();
 
@@ -43,6 +44,18 @@ final class EventQueue implements Watcher {
     /** Whether nothing has come of any node that was not asked for. */
     boolean nothing() {
         return events.stream().allMatch(event -> event.getType() == Event.EventType.None);
+    }
+
+    /** Waits until the connection is in this state, and calls `meanwhile` repeatedly until then. */
+    void state(Event.KeeperState state, Runnable meanwhile) throws InterruptedException {
+        for (long waited = 0; waited < TIMEOUT_MS; waited += REPEAT_MS) {
+            meanwhile.run();
+            WatchedEvent event = events.poll(REPEAT_MS, TimeUnit.MILLISECONDS);
+            if (event != null && event.getType() == Event.EventType.None && event.getState() == state) {
+                return;
+            }
+        }
+        throw new AssertionError("never " + state);
     }
 
     /** Waits until the connection is in this state. */
