@@ -158,8 +158,8 @@ fn client_warnings(tree: &Tree, members: &OldMembers, max_buffer: usize) -> Vec<
 pub(super) fn curator_warning(members: &OldMembers) -> Option<&'static str> {
     members.servers.values().any(|member| member.client_port.is_some()).then_some(
         "default Curator clients never find new addresses: they replace their connection string with the client \
-         addresses in ZooKeeper's server.N entries. Before the cutover, restart them with ensembleTracker(false), \
-         unless the new servers take over on ZooKeeper's own addresses",
+         addresses in ZooKeeper's server.N entries. Before the cutover, restart them with ensembleTracker(false) \
+         (Curator 5; see docs/guides/migration.md), unless the new servers take over on ZooKeeper's own addresses",
     )
 }
 
