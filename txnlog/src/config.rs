@@ -149,6 +149,8 @@ settings! {
         pub memory_limit: u64 = u64::MAX,
         /// Measures the memory of this process, without files. It may block.
         pub process_bytes: fn() -> u64 = || 0,
+        /// Returns true while the server sends its data to an operator, for which it may keep a copy on the data disk.
+        pub has_download: fn() -> bool = || false,
         /// Time of the start, which gives the stored snapshots their age.
         pub started_at: WallMs = WallMs(0),
         /// zstd level; 1 is the fastest that compresses well, negative ones are faster still.

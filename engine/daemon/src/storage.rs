@@ -2,7 +2,7 @@
 
 mod settings;
 
-pub(crate) use settings::StorageSettings;
+pub(crate) use settings::{Download, StorageSettings};
 
 use ringkeeper_host::clock::Clock;
 use ringkeeper_node::{Clock as _, OnCorruption, Recovered, recover_for_ensemble, recover_or_discard};

@@ -116,6 +116,7 @@ impl World {
             is_history_capped: !seed.is_multiple_of(3),
             memory_limit: u64::MAX,
             process_bytes: || 0,
+            has_download: || false,
             started_at: Default::default(),
             keep: r.pick(&[1, 2, 3]),
             level: 1,

@@ -3,9 +3,10 @@
 
 use super::call::Call;
 use super::http::{Body, Response, Status, Upload};
-use super::rejection::{Rejection, lock_or_reject};
+use super::rejection::Rejection;
 use super::snapshot::admit_download;
 use super::temp_directory::TempDirectory;
+use crate::storage::Download;
 use ringkeeper_core::frontend::AuditOutcome;
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_offline::Directories;
@@ -13,13 +14,15 @@ use ringkeeper_offline::backup::{self, FramesHeader, LogExport};
 use ringkeeper_txnlog::disk::open_without_read_ahead;
 use std::io;
 use std::path::Path;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// Log filters name this target, so it does not follow the path of the module.
 const LOG_TARGET: &str = "ringkeeper::admin::snapshot";
 
 /// Subdirectory of the data directory that exists only while the response is prepared.
 const TEMP_DIR: &str = "transactions.tmp";
+/// Longest wait for another download to finish reading the log.
+const TURN_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Sends the transactions after the zxid in the parameter `after`. The body is empty if there are none. If disk space
 /// is short, only the first ones are sent; the header `last_zxid` says how far they go.
@@ -32,9 +35,9 @@ pub(super) fn handle(call: Call<'_>, upload: &Upload<'_>) -> Result<Response, Re
             "missing or invalid parameter `after`: use a zxid such as after=0x100000005, or 0 for all transactions",
         )
     })?;
-    // Each request reads the log, so a concurrent one is rejected.
-    let _guard =
-        lock_or_reject(&context.sending_transactions, "another transaction download is in progress: try again")?;
+    // Each request reads the log, so they take turns. An undo must not fail because a backup is running.
+    let _guard = (context.sending_transactions.try_lock_for(TURN_TIMEOUT))
+        .ok_or_else(|| Rejection::new(Status::CONFLICT, "another transaction download is in progress: try again"))?;
     let data = &context.server.data;
     let server_dirs = Directories::new(&data.dir, Some(&data.log_dir));
     // The export reports unreadable files. If the snapshot would be rejected, the whole log is better than no backup.
@@ -47,6 +50,7 @@ pub(super) fn handle(call: Call<'_>, upload: &Upload<'_>) -> Result<Response, Re
         let rejection = Rejection::new(Status::GONE, "the server has a snapshot: download one first");
         return Err(Rejection { header: Some(ensemble_header(ensemble)), ..rejection });
     }
+    let _download = Download::begin();
     let temp_dir = TempDirectory::create(&data.dir, TEMP_DIR)
         .map_err(|error| file_error("cannot create", &data.dir.join(TEMP_DIR), error))?;
     let file_header = export_transactions(&server_dirs, temp_dir.path(), after)?;

@@ -9,7 +9,27 @@ use ringkeeper_node::OnCorruption;
 use ringkeeper_txnlog::config::{DriverKind, LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::recovery_progress::RecoveryProgress;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
+
+/// Number of [`Download`]s.
+static DOWNLOADS: AtomicUsize = AtomicUsize::new(0);
+
+/// A download from the admin server. While there is one, the history is not shortened to fit its share of the disk.
+pub(crate) struct Download(());
+
+impl Download {
+    pub(crate) fn begin() -> Download {
+        DOWNLOADS.fetch_add(1, Ordering::Relaxed);
+        Download(())
+    }
+}
+
+impl Drop for Download {
+    fn drop(&mut self) {
+        DOWNLOADS.fetch_sub(1, Ordering::Relaxed);
+    }
+}
 
 /// A snapshot is loaded in chunks of at most this fraction of the memory limit. The buffers take three times as much, and
 /// must fit above a tree that has reached the threshold of memory pressure.
@@ -62,6 +82,7 @@ impl StorageSettings {
                 process_bytes: || {
                     Host.text("/proc/self/status").and_then(|text| field_bytes(&text, "RssAnon")).unwrap_or(0)
                 },
+                has_download: || DOWNLOADS.load(Ordering::Relaxed) > 0,
                 started_at: ringkeeper_host::clock::wall(),
                 level: snapshots.zstd_level,
                 // 0 means no limit.

@@ -241,6 +241,20 @@ fn a_purge_during_the_copy_or_after_it_does_not_lose_the_mistake() {
         restore.err.contains("the history has a gap") && restore.err.contains("may be issued again"),
         "{restore:?}"
     );
+    assert!(!restore.err.contains("continue after those"), "{restore:?}");
+}
+
+#[test]
+fn a_snapshot_that_is_purged_while_its_log_is_sent_is_named() {
+    let (server, operator) = (used_server(&[]), Operator::new());
+    make_mistake(&server);
+    let (oldest, mut lists) = (snapshots(&server.data_dir()).remove(0), 0);
+    let list = operator.intercepted(&server, LIST, |request| {
+        lists += u32::from(request == "stored_snapshots");
+        (request == "stored_snapshots" && lists == 2).then(|| age(&server));
+        None
+    });
+    assert!(list.err.contains(&format!("snapshot at {oldest}: it was purged meanwhile")), "{list:?}");
 }
 
 #[test]
@@ -387,6 +401,26 @@ fn a_backup_that_ends_too_early_gets_the_rest_from_the_server() {
     // With `--from`, a list needs no server, and no command copies the history.
     found(&operator.intercepted(&server, &format!("--from backup {LIST}"), |request| panic!("{request}")));
     assert!(operator.copies().is_empty());
+}
+
+#[test]
+fn a_backup_whose_end_is_purged_gets_the_rest_from_the_history() {
+    let (server, operator) = (used_server(&[]), Operator::new());
+    json_object(&[&"backup", &server.data_dir(), &operator.dir.path().join("backup")]);
+    (0..5).for_each(|_| age(&server));
+    let before = make_mistake(&server);
+    restored(operator.run(&server, &format!("--from backup --to-zxid {before} --path /app")));
+}
+
+#[test]
+fn concurrent_downloads_of_the_log_take_turns() {
+    let server = Server::start(Target::Ringkeeper, &[ADMIN, SUPER]);
+    let mut client = Client::connect(server.addr());
+    (0..8).for_each(|at| drop(client.create(&format!("/{at}"), &[7; 500_000], 0).unwrap()));
+    let (addr, request) =
+        (server.admin(), format!("GET /commands/transactions?after=0 HTTP/1.0\r\n{AUTHORIZATION}\r\n"));
+    let download = || (0..3).for_each(|_| assert_eq!(send_request(addr, &request).status, 200));
+    std::thread::scope(|scope| [(); 2].map(|()| drop(scope.spawn(download))));
 }
 
 #[test]

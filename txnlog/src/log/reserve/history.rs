@@ -12,8 +12,9 @@ const LOG_TARGET: &str = "ringkeeper_txnlog::log::history";
 impl Log {
     /// Drops the oldest snapshots if the history takes too much space. The next measurement deletes them first.
     pub(super) fn trim_history(&mut self, measurement: &Measurement) {
-        // Files that the operator has asked for outlast a brief use of the disk. The reserve still protects the log.
-        if self.reserve.has_history_fitted && !self.snapshot_config.is_history_capped {
+        // Files that the operator has asked for outlast a brief use of the disk, and a download must not displace the
+        // history that it is to save. The reserve still protects the log.
+        if self.reserve.has_history_fitted && !self.snapshot_config.is_history_capped || measurement.has_download {
             return;
         }
         let required = purge::plan(&self.snapshots, self.snapshot_config.keep).log_through;

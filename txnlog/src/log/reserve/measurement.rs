@@ -20,11 +20,13 @@ pub struct Measurement {
     pub(super) has_trimmed: bool,
     /// Memory of this process. It is measured only if a directory is on a tmpfs.
     pub(super) process_bytes: u64,
+    /// True if a download was in progress.
+    pub(super) has_download: bool,
 }
 
 impl Measurement {
     /// Lists the data directory and queries both file systems, which may block.
-    pub(super) fn take(dirs: &Dirs, has_trimmed: bool, process_bytes: fn() -> u64) -> Measurement {
+    pub(super) fn take(dirs: &Dirs, has_trimmed: bool, process_bytes: fn() -> u64, has_download: bool) -> Measurement {
         let mut snapshot_lens = BTreeMap::new();
         let mut unfinished_bytes = 0;
         // The periodic check of the directories reports one that cannot be listed.
@@ -37,7 +39,7 @@ impl Measurement {
         }
         let (log, data) = (dirs.log.space(), dirs.data.space());
         let process_bytes = if log.iter().chain(&data).any(|space| space.is_in_memory) { process_bytes() } else { 0 };
-        Measurement { log, data, snapshot_lens, unfinished_bytes, has_trimmed, process_bytes }
+        Measurement { log, data, snapshot_lens, unfinished_bytes, has_trimmed, process_bytes, has_download }
     }
 
     /// Takes the bytes of segments and of snapshots, and returns those on the disk of each.

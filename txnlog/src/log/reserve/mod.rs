@@ -248,11 +248,11 @@ impl Log {
         self.reserve.is_measurement_due = false;
         self.reserve.phase = Phase::Measuring { overdue_at: now.plus(self.log_config.retry_after) };
         let (dirs, trimmed, bug) = (self.dirs.clone(), self.reserve.trimmed.take(), self.log_config.bug);
-        let process_bytes = self.snapshot_config.process_bytes;
+        let (process_bytes, has_download) = (self.snapshot_config.process_bytes, self.snapshot_config.has_download);
         let job = Job::once("space", Arc::clone(&self.completions), move || {
             // After an error, the files stay until the purge that follows the next snapshot.
             let has_trimmed = trimmed.is_some_and(|trimmed| purge::remove(&*dirs.data, trimmed, bug).is_ok());
-            Completion::Space(Measurement::take(&dirs, has_trimmed, process_bytes))
+            Completion::Space(Measurement::take(&dirs, has_trimmed, process_bytes, has_download()))
         });
         // An empty measurement yields no shortage, so the log does not wait for a job that cannot start.
         if self.background.start(job).is_err() {

@@ -78,6 +78,22 @@ fn the_history_yields_to_other_files_without_a_new_snapshot() {
 }
 
 #[test]
+fn the_history_does_not_yield_to_the_copy_that_a_download_needs() {
+    let mut bench = start(&new_disk(DISK), true, WallMs(0));
+    age(&mut bench, 20);
+    let before = bench.log.snapshots().len();
+    bench.disk.create("copy").unwrap().write_at(0, &crate::format::zeros(DISK as usize / 2)).unwrap();
+    let mut count_with = |has_download: fn() -> bool| {
+        bench.log.snapshot_config.has_download = has_download;
+        bench.log.schedule_measurement();
+        bench.settle();
+        bench.log.snapshots().len()
+    };
+    assert_eq!(count_with(|| true), before);
+    assert!(count_with(|| false) < before);
+}
+
+#[test]
 fn a_history_of_an_explicit_age_yields_only_at_a_snapshot() {
     let mut bench = start(&new_disk(DISK), false, WallMs(0));
     age(&mut bench, 10);

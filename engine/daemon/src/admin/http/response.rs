@@ -1,5 +1,6 @@
 //! A response as the handlers build it, and its conversion for hyper.
 
+use crate::storage::Download;
 use hyper::body::{Bytes, Frame, SizeHint};
 use hyper::header::{CACHE_CONTROL, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE};
 use std::fs::File;
@@ -84,7 +85,9 @@ impl Response {
         let body = match self.body {
             Body::Bytes(bytes) => Outgoing::Memory(Bytes::from(bytes)),
             Body::Listing(listing) => Outgoing::Memory(Bytes::from_owner(listing)),
-            Body::File(file, remaining) => Outgoing::File { file: file.into(), remaining, buffer: Vec::new() },
+            Body::File(file, remaining) => {
+                Outgoing::File { file: file.into(), remaining, buffer: Vec::new(), _download: Download::begin() }
+            }
         };
         let head = hyper::Response::builder()
             .status(self.status)
@@ -99,7 +102,7 @@ impl Response {
 /// The part of a body that hyper has not taken yet.
 pub(super) enum Outgoing {
     Memory(Bytes),
-    File { file: tokio::fs::File, remaining: u64, buffer: Vec<u8> },
+    File { file: tokio::fs::File, remaining: u64, buffer: Vec<u8>, _download: Download },
 }
 
 impl Outgoing {
@@ -122,7 +125,7 @@ impl hyper::body::Body for Outgoing {
         }
         let chunk = match self.get_mut() {
             Outgoing::Memory(bytes) => std::mem::take(bytes),
-            Outgoing::File { file, remaining, buffer } => {
+            Outgoing::File { file, remaining, buffer, .. } => {
                 buffer.resize(CHUNK_BYTES.min(*remaining) as usize, 0);
                 let mut into = ReadBuf::new(buffer);
                 ready!(Pin::new(file).poll_read(context, &mut into))?;

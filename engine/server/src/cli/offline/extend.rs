@@ -2,10 +2,11 @@
 
 use super::backup::{keeping_owner, take_backup};
 use super::download::RemoteSource;
+use super::history;
 use crate::cli::admin_client::Address;
 use anyhow::Context as _;
 use ringkeeper_core::ids::Zxid;
-use ringkeeper_offline::backup::{BackupDir, BackupTooShort, Target};
+use ringkeeper_offline::backup::{BackupDir, BackupTooShort, Source, Target};
 use std::path::Path;
 
 /// Reads a state of a source. If that is a backup which ends too early, first adds the transactions that the ensemble
@@ -27,7 +28,11 @@ pub(super) fn read_or_extend<T>(
     }
     let too_short = format!("the backup ends before that point, with transaction {}", end()?);
     eprintln!("note: {too_short}: fetching the newer transactions");
-    extend_backup(server, from).with_context(|| format!("{too_short}, and cannot be extended"))?;
+    let extended = match history::source(server) {
+        Some(mut history) => extend_from(&mut history, from),
+        None => extend_backup(server, from),
+    };
+    extended.with_context(|| format!("{too_short}, and cannot be extended"))?;
     read_current(target, read)
 }
 
@@ -39,5 +44,9 @@ pub(super) fn read_current<T>(target: Target, read: impl Fn(Target) -> anyhow::R
 
 /// Extends a backup until it has everything that the server has applied, and returns its last zxid.
 pub(super) fn extend_backup(server: &Address, to: &Path) -> anyhow::Result<Zxid> {
-    Ok(keeping_owner(to, true, || take_backup(&mut RemoteSource(server), to, None))?.last)
+    extend_from(&mut RemoteSource(server), to)
+}
+
+fn extend_from(source: &mut dyn Source, to: &Path) -> anyhow::Result<Zxid> {
+    Ok(keeping_owner(to, true, || take_backup(source, to, None))?.last)
 }

@@ -50,6 +50,12 @@ pub(super) fn copy(server: &Address, target: Target) -> anyhow::Result<PathBuf> 
     Ok(dir)
 }
 
+/// Returns the server as a source from which a backup that ends in purged transactions gets the whole history, rather
+/// than a new snapshot. `None` if the server does not send its history.
+pub(super) fn source(server: &Address) -> Option<impl Source> {
+    list_snapshots(server).ok().map(|(_, snapshots)| HistorySource { remote: RemoteSource(server), snapshots })
+}
+
 /// Returns false if the directory exists.
 fn create_private(dir: &Path) -> anyhow::Result<bool> {
     let shown = dir.display();
@@ -70,7 +76,8 @@ fn create_private(dir: &Path) -> anyhow::Result<bool> {
 
 /// Returns the server's ensemble ID, and its snapshots, oldest first.
 fn list_snapshots(server: &Address) -> anyhow::Result<(u64, Vec<Zxid>)> {
-    let fields = server.get("stored_snapshots")?.error_for_status()?.json()?;
+    let response = server.get("stored_snapshots")?.error_for_status();
+    let fields = response.context("cannot read the server's history; --from takes a backup instead")?.json()?;
     anyhow::ensure!(
         !fields["error"].as_str().is_some_and(|error| ErrorPhrase::UnknownCommand.is_in(error)),
         "{} cannot send its history, which needs Ringkeeper 0.7.0 or later: pass a backup, or a copy of the server's \
@@ -113,7 +120,10 @@ impl Source for HistorySource<'_> {
     fn snapshot(&mut self, after: Zxid, to: &BackupDir) -> anyhow::Result<Zxid> {
         let server = self.remote.0;
         // The server may have purged snapshots, and taken new ones, while it sent its log.
-        (_, self.snapshots) = list_snapshots(server)?;
+        let listed = std::mem::replace(&mut self.snapshots, list_snapshots(server)?.1);
+        for zxid in listed.iter().filter(|zxid| **zxid > after && !self.snapshots.contains(zxid)) {
+            eprintln!("warning: skipped the server's snapshot at {zxid}: it was purged meanwhile");
+        }
         for &zxid in self.snapshots.iter().filter(|zxid| **zxid > after) {
             let response = server.get(&format!("stored_snapshots?zxid={zxid}"))?;
             // Any other failure must not cost the oldest states: the command can be repeated.

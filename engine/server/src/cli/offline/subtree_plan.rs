@@ -25,7 +25,7 @@ pub(super) fn describe(plan: &Plan<'_>, source: &SourceState, newer: &[&str], pa
          plan: no session and no other path is changed",
         source.zxid
     );
-    if let Some(end) = source.history.end() {
+    if let Some(end) = source.history.end().filter(|_| source.history_error.is_none()) {
         let _ = write!(text, "\nplan: versions and sequence numbers continue after those through transaction {end}");
     }
     if acls > 0 {
