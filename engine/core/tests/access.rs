@@ -118,6 +118,18 @@ fn enforcement_lets_a_new_connection_log_in() {
     assert_eq!(server.closed, [used]);
 }
 
+#[test]
+fn unchanged_enforcement_does_not_close_a_login_of_several_steps() {
+    let rules = Authentication { required_schemes: vec!["digest".to_owned()], ..Authentication::default() };
+    let mut server = Server::start();
+    server.frontend.set_authentication(rules.clone());
+    let client = server.client();
+    server.call(client, &auth("ip", b"")).unwrap();
+    server.frontend.set_authentication(rules);
+    server.call(client, &login()).unwrap();
+    assert_eq!(server.closed, []);
+}
+
 /// Some clients log in again and again until the server refuses.
 #[test]
 fn repeated_sasl_attempts_without_configured_users_close_the_connection() {

@@ -12,6 +12,8 @@ use std::sync::Arc;
 /// Log filters name this target, so it does not follow the path of the module.
 const LOG_TARGET: &str = "ringkeeper::sasl";
 
+/// The settings that decide how clients prove their identities, but need a restart.
+const FIXED_AT_START: [&Key; 4] = [&keys::DIGEST, &keys::DIGEST_ALGORITHM, &keys::KERBEROS_FILE, &keys::X509_ID_TYPE];
 /// The settings that map Kerberos principals to user names.
 const NAME_RULES: [&Key; 4] =
     [&keys::AUTH_TO_LOCAL, &keys::SERVER_REALM, &keys::KERBEROS_REMOVE_HOST, &keys::KERBEROS_REMOVE_REALM];
@@ -31,6 +33,14 @@ impl Credentials {
         Ok(Credentials { config: Arc::new(config.clone()), clients, servers })
     }
 
+    /// Returns true if the authentication in a new configuration relies on a change that needs a restart, so that it
+    /// would lock clients out until then.
+    pub(crate) fn need_restart(started: &Config, config: &Config) -> bool {
+        let requires_certificate = config.access.required_schemes.iter().flatten().any(|scheme| scheme == "x509");
+        requires_certificate && started.tls.is_none() && config.tls.is_some()
+            || FIXED_AT_START.iter().any(|key| config.settings.text(key) != started.settings.text(key))
+    }
+
     /// Opens the credentials that a new configuration has changed, for [`Credentials::replace`].
     ///
     /// # Errors
@@ -44,8 +54,9 @@ impl Credentials {
             }
             _ => sasl::for_clients(config).map_err(reason)?,
         };
+        // An empty or truncated file must not turn SASL off. One that has the sections for servers is neither.
         let has_file = [&keys::JAAS_FILE, &keys::JAAS_TEXT].iter().any(|key| config.settings.given(key).is_some());
-        if old.sasl.is_some() && sasl.is_none() && has_file {
+        if old.sasl.is_some() && sasl.is_none() && has_file && peer_sasl(config).is_none() {
             return Err("the JAAS configuration has lost its section for clients; add it, or remove the setting".into());
         }
         let mut clients = Authentication { generation: old.generation + 1, ..client_rules(config, sasl) };
@@ -73,6 +84,9 @@ impl Credentials {
             active.replace(&opened);
             *settings = new_settings;
             tracing::info!(target: LOG_TARGET, "reloaded the server-to-server SASL credentials from the JAAS file");
+        }
+        if self.clients.sasl.is_some() && new.clients.sasl.is_none() {
+            tracing::warn!(target: LOG_TARGET, "SASL authentication is disabled for clients");
         }
         (self.config, self.clients) = (new.config, new.clients);
     }

@@ -2,11 +2,13 @@
 
 use crate::sasl::{USERS, log_in, response, token};
 use crate::support::client::{Client, Conn, Fault};
+use crate::support::ensemble::{Ensemble, Plan};
 use crate::support::http::{Response, read_response};
 use crate::support::pki::TlsFiles;
 use crate::support::ports::free_port;
 use crate::support::program::{json_object, ringkeeper};
 use crate::support::server::{ADMIN, SUPER, Server, Settings, Target};
+use crate::support::wait_until;
 use crate::support::wire::{Acl, ConnectRequest};
 use serde_json::json;
 use std::io::Write;
@@ -216,17 +218,73 @@ fn an_unusable_file_changes_nothing() {
 }
 
 #[test]
-fn required_certificates_wait_for_the_restart_that_enables_tls() {
-    let (mut server, files) = (Server::start(Target::Ringkeeper, &[]), TlsFiles::new());
-    server.reconfigure(&[
-        ("client.portUnification", "true"),
-        ("ssl.keyStore.location", &files.path("server.pem")),
-        ("ssl.trustStore.location", &files.path("ca.pem")),
-        ("enforce.auth.enabled", "true"),
-        ("enforce.auth.schemes", "x509"),
-    ]);
-    server.wait_for("enforce.auth.enabled=true needs a restart");
-    Client::connect(server.addr()).get("/", false).unwrap();
+fn authentication_waits_for_the_restart_that_it_relies_on() {
+    let files = TlsFiles::new();
+    let [key, trust] = ["server.pem", "ca.pem"].map(|name| files.path(name));
+    let tls =
+        [("client.portUnification", "true"), ("ssl.keyStore.location", &*key), ("ssl.trustStore.location", &*trust)];
+    let digest = "DigestAuthenticationProvider.enabled";
+    for (scheme, needed) in [("x509", &tls[..]), ("digest", &[(digest, "true")])] {
+        let mut server = Server::start(Target::Ringkeeper, &[(digest, "false")]);
+        server.reconfigure(&[needed, &[("enforce.auth.enabled", "true"), ("enforce.auth.schemes", scheme)]].concat());
+        server.wait_for("enforce.auth.enabled=true needs a restart");
+        Client::connect(server.addr()).get("/", false).unwrap();
+    }
+}
+
+#[test]
+fn what_has_begun_before_a_reload_does_not_get_the_old_rights() {
+    let mut fixture = Fixture::start(&[(X509_SUPER, "CN=admin,O=Example")]);
+    fixture.enable_sasl(&[("superUser", "boss")]);
+    fixture.client().create_acl("/closed", b"", &[Acl::new(31, "sasl", "nobody")], 0).unwrap();
+    let mut client = fixture.client();
+    let challenge = token(&mut client, b"").unwrap().unwrap();
+    let ca = &fixture.files.ca;
+    let mut admin = ca.connect(fixture.server.admin(), Some(&ca.issue("admin"))).unwrap();
+    admin.write_all(b"GET /commands/snapshot HTTP/1.0\r\n").unwrap();
+
+    fixture.files.write("jaas.conf", &USERS.replace("rules", "other"));
+    fixture.server.unset(&["superUser", X509_SUPER]);
+    fixture.reload(&[]);
+    admin.write_all(b"Authorization: x509\r\n\r\n").unwrap();
+    assert_eq!(read_response(admin).unwrap().status, 403);
+    fixture.reload(&[("superUser", "boss")]);
+    token(&mut client, response(&challenge, "boss", "rules").as_bytes()).unwrap();
+    assert_eq!(client.get("/closed", false), Err(NO_AUTH));
+}
+
+#[test]
+fn a_dry_run_serves_failed_logins_that_are_allowed() {
+    let mut fixture = Fixture::start(&[]);
+    fixture.enable_sasl(&[REQUIRE, ("enforce.auth.dryRun", "true"), ("allowSaslFailedClients", "true")]);
+    fixture.logged_in("app", "wrong").get("/", false).unwrap();
+}
+
+#[test]
+fn a_file_with_only_the_sections_for_servers_turns_sasl_off_for_clients() {
+    let files = TlsFiles::new();
+    let module = "org.apache.zookeeper.server.auth.DigestLoginModule required";
+    let servers =
+        format!("QuorumServer {{ {module} user_zk=pw; }}; QuorumLearner {{ {module} username=zk password=pw; }};");
+    files.write("jaas.conf", &format!("{USERS}{servers}"));
+    let settings = [(JAAS, &*files.path("jaas.conf")), ("quorum.auth.enableSasl", "true")];
+    let mut ensemble = Ensemble::of(&Plan { settings: &settings, ..Plan::default() });
+    files.write("jaas.conf", &servers);
+    ensemble[0].reconfigure(&[]);
+    ensemble[0].wait_for("SASL authentication is disabled for clients");
+}
+
+#[test]
+fn a_new_memory_limit_and_a_new_quorum_port_await_a_restart() {
+    let mut ensemble = Ensemble::of(&Plan { settings: &[("reconfigEnabled", "true")], ..Plan::default() });
+    let server = &mut ensemble[0];
+    let is_rewritten = || std::fs::read_to_string(server.config_file()).unwrap().contains("dynamicConfigFile");
+    wait_until("the server has rewritten its configuration", is_rewritten);
+    server.members = server.members.replace(&format!("{}:", server.peer_addr()), "127.0.0.1:1:");
+    server.reconfigure(&[("memory.limit.bytes", "8000000000")]);
+    server.wait_for("memory.limit.bytes changed");
+    let srvr = server.query("srvr");
+    assert!(srvr.contains("await a restart: memory.limit.bytes, server.1\n"), "{srvr}");
 }
 
 #[test]

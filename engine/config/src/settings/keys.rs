@@ -228,7 +228,7 @@ keys! {
     MEMORY_REFUSE = Key::int("memory.refuse.percent", Group::Limits, 0, 100, "90").unit("%").live()
         .help("Share of memory.limit.bytes from which the server rejects writes that add data, first those of applications that keep growing. 0 disables this protection. See docs/reference/overload.md#memory.");
     MEMORY_LIMIT = Key::int("memory.limit.bytes", Group::Limits, 0, i64::MAX, "0").unit("bytes").live()
-        .help("Memory limit of the server. With 0, the cgroup limit is used, or else the machine's total memory. See docs/reference/overload.md#memory.");
+        .help("Memory limit of the server. With 0, the cgroup limit is used, or else the machine's total memory. Buffers follow a new value only after a restart. See docs/reference/overload.md#memory.");
 
     TICK_TIME = Key::int("tickTime", Group::Sessions, 1, 86_400_000, "3000").unit("ms")
         .help("Base time unit, from which the default bounds of the session timeout are derived. A session expires at most one tick after its timeout, and never more than one second after it.");

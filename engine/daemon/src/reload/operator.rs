@@ -7,7 +7,7 @@ use crate::authentication::Credentials;
 use crate::logging;
 use crate::tls::TlsReloader;
 use ringkeeper_config::key_type::Group;
-use ringkeeper_config::{Change, Config, Limits, Problems, changes};
+use ringkeeper_config::{Change, Config, Limits, Problems, changes, keys};
 use ringkeeper_host::clock::wall;
 use ringkeeper_net::{ConnectionLimiter, ConnectionLimits};
 use signal_hook::consts::SIGHUP;
@@ -29,6 +29,8 @@ pub(crate) type Reload = Box<dyn Fn() -> Result<(Config, Problems), Vec<String>>
 /// State of the operator's thread.
 pub(crate) struct Operator {
     pub(crate) live: Arc<Live>,
+    /// The configuration with which the server has started.
+    pub(crate) started: Config,
     pub(crate) limiter: ConnectionLimiter,
     /// Number of connections for which there are file descriptors.
     pub(crate) max_connections: u32,
@@ -92,7 +94,8 @@ impl Operator {
                 return false;
             }
         };
-        let credentials = match self.credentials.reopen(&config) {
+        let is_held = Credentials::need_restart(&self.started, &config) && config.access.sasl_failure.is_none();
+        let credentials = match (!is_held).then(|| self.credentials.reopen(&config)).transpose() {
             Ok(credentials) => credentials,
             Err(reason) => {
                 error!("cannot reload the SASL credentials; keeping the previous ones: {reason}");
@@ -107,9 +110,18 @@ impl Operator {
             return false;
         }
         problems.warnings.iter().for_each(|warning| warn!("{warning}"));
-        let restart_groups = self.restart_groups(&config);
-        if !restart_groups.contains(&Group::Access) {
+        let mut restart_groups = self.tls.waiting_for_restart(&config);
+        for title in restart_groups.iter().map(|group| group.title()) {
+            warn!(
+                "{title} cannot be enabled or disabled without a restart; until then, the ports and certificates are \
+                 unchanged"
+            );
+        }
+        if let Some(credentials) = credentials {
             self.credentials.replace(credentials);
+        } else {
+            warn!("the new authentication relies on a setting that needs a restart; until then, it is unchanged");
+            restart_groups.push(Group::Access);
         }
         let filter = self.logging.set_filter(&config.logging.filter);
         if let Err(error) = &filter {
@@ -117,23 +129,6 @@ impl Operator {
         }
         self.apply_live_settings(&config, &restart_groups);
         filter.is_ok()
-    }
-
-    /// Returns the groups of settings that must wait for a restart as a whole.
-    fn restart_groups(&self, config: &Config) -> Vec<Group> {
-        let mut groups = self.tls.waiting_for_restart(config);
-        for title in groups.iter().map(|group| group.title()) {
-            warn!(
-                "{title} cannot be enabled or disabled without a restart; until then, the ports and certificates are \
-                 unchanged"
-            );
-        }
-        // Until TLS is enabled, no client can present the certificate.
-        let requires_certificate = config.access.required_schemes.iter().flatten().any(|scheme| scheme == "x509");
-        if requires_certificate && groups.contains(&Group::Tls) {
-            groups.push(Group::Access);
-        }
-        groups
     }
 
     /// Applies what needs no restart, and then logs all changes.
@@ -146,9 +141,13 @@ impl Operator {
         }
         let running = self.live.current();
         let changes = changes(&running.settings, &config.settings, restart_groups);
+        let mut awaiting_restart = partly_applied(&self.started, config);
+        awaiting_restart.extend(changes.iter().filter(|change| !change.live).map(|change| change.name.clone()));
+        awaiting_restart.sort();
+        awaiting_restart.dedup();
         self.live.publish(Current {
             settings: Arc::new(running.settings.with_live_changes(&config.settings, restart_groups)),
-            awaiting_restart: changes.iter().filter(|change| !change.live).map(|change| change.name.clone()).collect(),
+            awaiting_restart,
             ..Current::new(config, self.credentials.clients.clone())
         });
         self.live.wait_until_applied(APPLY_TIMEOUT);
@@ -159,6 +158,16 @@ impl Operator {
         }
         log_changes(&changes);
     }
+}
+
+/// Returns the settings that are otherwise live, but of which only a start uses a part: the memory limit also sizes
+/// buffers, and this server's own entry has the address of its quorum port, even with dynamic reconfiguration.
+fn partly_applied(started: &Config, config: &Config) -> Vec<String> {
+    let limit = |config: &Config| config.settings.int(&keys::MEMORY_LIMIT);
+    let ensembles = started.ensemble.as_ref().zip(config.ensemble.as_ref());
+    let moved = ensembles.filter(|(old, new)| old.me().peer_text() != new.me().peer_text());
+    let entry = moved.map(|(old, _)| format!("{}{}", keys::SERVER.name, old.id));
+    (limit(started) != limit(config)).then(|| keys::MEMORY_LIMIT.name.to_owned()).into_iter().chain(entry).collect()
 }
 
 fn log_changes(changes: &[Change]) {

@@ -137,6 +137,7 @@ fn start_operator(
     let live = Arc::new(Live::new(Current::new(config, reloaders.credentials.clients.clone())));
     let operator = Operator {
         live: Arc::clone(&live),
+        started: config.clone(),
         limiter: limiter.clone(),
         max_connections,
         reload: controls.reload,

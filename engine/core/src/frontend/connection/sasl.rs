@@ -25,6 +25,8 @@ pub struct SaslLogin {
     unused_tokens: u32,
     /// The exchange has succeeded or failed.
     has_ended: bool,
+    /// Generation of the authentication rules under which it has begun.
+    generation: u64,
 }
 
 impl SaslLogin {
@@ -36,12 +38,19 @@ impl SaslLogin {
         !matches!(self.state, State::NotBegun) && !self.has_ended
     }
 
+    pub fn generation(&self) -> u64 {
+        self.generation
+    }
+
     pub fn end(&mut self) {
         self.has_ended = true;
     }
 
     /// Takes the exchange for one token; `None` if none has begun. [`SaslLogin::end_step`] returns it.
-    pub fn begin_step(&mut self) -> Option<Box<dyn Exchange>> {
+    pub fn begin_step(&mut self, generation: u64) -> Option<Box<dyn Exchange>> {
+        if matches!(self.state, State::NotBegun) {
+            self.generation = generation;
+        }
         if let State::Idle(exchange) = core::mem::replace(&mut self.state, State::Busy) { Some(exchange) } else { None }
     }
 

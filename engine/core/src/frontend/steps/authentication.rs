@@ -21,20 +21,17 @@ const LOGIN_DELAY: Duration = Duration::from_secs(2);
 impl Frontend {
     /// Replaces the rules for authentication, and takes away the rights that they no longer grant.
     ///
-    /// Closes the connections that they do not admit, because clients authenticate only when they connect; the sessions
+    /// Closes the connections that they no longer admit, because clients authenticate only when they connect; the sessions
     /// stay. A client that is logging in is left to finish, since kazoo gives up if that is interrupted.
     pub fn set_authentication(&mut self, rules: Authentication) {
-        let generation = core::mem::replace(&mut self.config.authentication, rules).generation;
+        let old = core::mem::replace(&mut self.config.authentication, rules);
         for id in self.conns.ids_where(|conn| !conn.client.is_internal()) {
             let (rules, conn) = (&self.config.authentication, &mut self.conns[id]);
-            conn.client.set_identities(rules.remaining(conn.client.identities(), generation));
+            let was_admitted = old.admits(conn.client.identities());
+            conn.client.set_identities(rules.remaining(conn.client.identities(), old.generation));
             let is_new = conn.traffic.received <= 1 && self.now.since(conn.traffic.last_response) < LOGIN_DELAY;
-            let is_logging_in = is_new || conn.sasl.is_running();
-            if conn.phase() == Phase::Open
-                && !conn.is_gone()
-                && !is_logging_in
-                && !rules.admits(conn.client.identities())
-            {
+            let may_close = conn.phase() == Phase::Open && !conn.is_gone() && !is_new && !conn.sasl.is_running();
+            if may_close && was_admitted && !rules.admits(conn.client.identities()) {
                 self.close(id);
             }
         }
@@ -70,7 +67,7 @@ impl Frontend {
         };
         match proved {
             Ok(ids) => {
-                if self.add_identities(id, xid, ids) {
+                if self.add_identities(id, xid, self.config.authentication.grant(ids)) {
                     self.reply_in_order(id, false, |out, _| ReplyFrame::bare(out, xid, 0, ErrorCode::Ok));
                 }
             }
@@ -83,7 +80,6 @@ impl Frontend {
 
     /// Adds identities that the client has proved. If it would have too many, closes the connection and returns false.
     fn add_identities(&mut self, id: ConnId, xid: i32, ids: Vec<Id>) -> bool {
-        let ids = self.config.authentication.grant(ids);
         let added = self.conns[id].client.add_identities(ids, self.memory.is_exhausted());
         match added {
             Ok(None) => {}
@@ -140,7 +136,8 @@ impl Frontend {
             return self.send_token(id, xid, None, ErrorCode::AuthFailed);
         };
         let number = [self.config.index.into(), self.sasl_steps.count_token()];
-        let mut exchange = login.begin_step().unwrap_or_else(|| sasl.begin(number));
+        let mut exchange =
+            login.begin_step(self.config.authentication.generation).unwrap_or_else(|| sasl.begin(number));
         if !exchange.may_block() {
             let answer = exchange.step(token);
             login.end_step(exchange);
@@ -170,19 +167,22 @@ impl Frontend {
         if !answer.as_ref().is_ok_and(|answer| answer.principal.is_none()) {
             self.conns[id].sasl.end();
         }
+        let rules = &self.config.authentication;
         let outcome = answer.and_then(|answer| match &answer.principal {
             Some(principal) => Ok((answer.token, sasl.identities(principal)?)),
             None => Ok((answer.token, Vec::new())),
         });
         match outcome {
             Ok((token, ids)) => {
+                // The exchange has checked the passwords that were valid when it began.
+                let ids = rules.remaining(&rules.grant(ids), self.conns[id].sasl.generation());
                 if self.add_identities(id, xid, ids) {
                     self.send_token(id, xid, token.as_deref(), ErrorCode::Ok);
                 }
             }
             Err(why) => {
+                let is_required = !rules.only_report && rules.required_schemes.iter().any(|scheme| scheme == "sasl");
                 self.note_failure(id, "SASL", why);
-                let is_required = self.config.authentication.required_schemes.iter().any(|scheme| scheme == "sasl");
                 let error = match (is_required, sasl.allow_failed) {
                     (true, _) => ErrorCode::SessionClosedRequireSaslAuth,
                     (false, true) => ErrorCode::Ok,

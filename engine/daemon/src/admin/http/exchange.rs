@@ -78,6 +78,9 @@ async fn handle(
                 slot.protect();
             }
         };
+        // A reload may have changed the super user since the handshake.
+        let caller =
+            Caller { identities: context.server.live.current().authentication.grant(caller.identities), ..caller };
         let mut upload = Upload::new(body, context.settings.idle, &protect);
         handler_route.handle(Call { request: &request, caller: &caller, context: &context }, &received, &mut upload)
     };

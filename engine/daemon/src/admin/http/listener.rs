@@ -136,8 +136,8 @@ async fn serve_socket(socket: TcpStream, addr: SocketAddr, port: &Port, slot: Ar
     let context = &port.context;
     let socket = PacedSocket::new(socket, context.settings.idle);
     let caller = |certificate: Option<&[u8]>, is_tls| {
-        let proved = context.server.certificate_names.identities(certificate);
-        Caller { addr, identities: context.server.live.current().authentication.grant(proved), secure: is_tls }
+        let identities = context.server.certificate_names.identities(certificate);
+        Caller { addr, identities, secure: is_tls }
     };
     let Some(tls) = tls else {
         if port.tls.as_ref().is_some_and(|tls| tls.or_plain) {
