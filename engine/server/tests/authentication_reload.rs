@@ -278,8 +278,7 @@ fn a_file_with_only_the_sections_for_servers_turns_sasl_off_for_clients() {
 fn a_new_memory_limit_and_a_new_quorum_port_await_a_restart() {
     let mut ensemble = Ensemble::of(&Plan { settings: &[("reconfigEnabled", "true")], ..Plan::default() });
     let server = &mut ensemble[0];
-    let is_rewritten = || std::fs::read_to_string(server.config_file()).unwrap().contains("dynamicConfigFile");
-    wait_until("the server has rewritten its configuration", is_rewritten);
+    wait_until_rewritten(server);
     server.members = server.members.replace(&format!("{}:", server.peer_addr()), "127.0.0.1:1:");
     server.reconfigure(&[("memory.limit.bytes", "8000000000")]);
     server.wait_for("memory.limit.bytes changed");
@@ -304,4 +303,34 @@ fn status_names_the_settings_that_await_a_restart_and_succeeds() {
     server.reconfigure(&[]);
     server.wait_for("nothing in the configuration has changed");
     assert_eq!(awaiting(), json!([]));
+}
+
+#[test]
+fn closing_the_plaintext_port_in_the_own_entry_awaits_a_restart() {
+    let (files, port) = (TlsFiles::new(), free_port().to_string());
+    let key = files.path("server.pem");
+    let settings = [
+        ("reconfigEnabled", "true"),
+        ("standaloneEnabled", "false"),
+        ("secureClientPort", &*port),
+        ("ssl.keyStore.location", &key),
+        ("ssl.clientAuth", "none"),
+    ];
+    let mut ensemble =
+        Ensemble::prepare(&Plan { voters: 1, client_ports: true, settings: &settings, ..Plan::default() });
+    ensemble[0].unset(&["clientPort", "clientPortAddress"]);
+    ensemble.launch_all();
+    let server = &mut ensemble[0];
+    wait_until_rewritten(server);
+    server.members = server.members.replace(&format!(":{}", server.addr().port()), &format!(":{port}"));
+    server.reconfigure(&[("maxCnxns", "100")]);
+    server.wait_for("maxCnxns changed");
+    let srvr = server.query("srvr");
+    assert!(srvr.lines().any(|line| line.contains("await a restart: clientPort")), "{srvr}");
+}
+
+/// With dynamic reconfiguration, a server moves the entries to a file of their own. That would overwrite an edit.
+fn wait_until_rewritten(server: &Server) {
+    let is_rewritten = || std::fs::read_to_string(server.config_file()).unwrap().contains("dynamicConfigFile");
+    wait_until("the server has rewritten its configuration", is_rewritten);
 }
