@@ -3,7 +3,6 @@
 mod failures;
 mod peers;
 
-use crate::authentication::Credentials;
 use crate::error::ServerFailed;
 pub(crate) use failures::AuthFailureLog;
 pub(crate) use peers::SaslPeerAuthenticator;
@@ -51,7 +50,9 @@ pub(crate) fn for_clients(config: &Config) -> Result<Option<Arc<Sasl>>, ServerFa
 /// # Errors
 /// The error with which the startup would fail.
 pub fn check(config: &Config) -> Result<Option<String>, ServerFailed> {
-    Ok(Credentials::open(config)?.clients.sasl.and_then(|sasl| realm_warning(config, &sasl.names)))
+    let clients = for_clients(config)?;
+    config.ensemble.as_ref().and_then(|ensemble| ensemble.sasl.as_ref()).map(SaslPeerAuthenticator::new).transpose()?;
+    Ok(clients.and_then(|sasl| realm_warning(config, &sasl.names)))
 }
 
 /// Returns a warning if ZooKeeper's rule `DEFAULT` would shorten the names of another realm.
