@@ -4,6 +4,7 @@ import contextlib
 import http.cookiejar
 import json
 import re
+import shutil
 import subprocess
 import sys
 import time
@@ -12,26 +13,29 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from lock_workers import LEASE, begin_work, start_workers
+from clients import PROGRAMS
+from lock_workers import EXAMPLES, GRANTED_TIMEOUT, LEASE, begin_work, start_workers
 from proxy import Proxy
-from system import BINARY, Server, free_port, wait_until
+from system import BINARY, REPOSITORY, Server, free_port, wait_until
 
 # The session timeouts of the guide, in seconds.
 TIMEOUTS = {"curator": 15, "kazoo": 10, "go": 10}
 Recipes = dict[str, list[str]]
 RECIPES = {"curator": ["mutex", "latch", "selector"], "kazoo": [""], "go": [""]}
-LOWERED_TIMEOUT_MS = 5000
+MAX_TIMEOUT_MS, LOWERED_TIMEOUT_MS = 40000, 5000
 
 
 class Scene:
     """A server, and locks with two workers each, of which the holder never stops by itself."""
 
-    def __init__(self, directory: Path, version: str, recipes: Recipes, omitted: str | None, cleanup: contextlib.ExitStack) -> None:
+    def __init__(
+        self, directory: Path, version: str, recipes: Recipes, omitted: str | None, max_timeout_ms: int, cleanup: contextlib.ExitStack
+    ) -> None:
         directory.mkdir()
         self.events, self.snapshot, self.admin = directory / "events.txt", directory / "before.snap", f"127.0.0.1:{free_port()}"
         self.events.touch()
         settings = ["admin.enableServer=true", "admin.serverAddress=127.0.0.1", f"admin.serverPort={self.admin.split(':')[1]}"]
-        settings += ["admin.console.write=true", "tickTime=200", "maxSessionTimeout=40000"]
+        settings += ["admin.console.write=true", "tickTime=200", f"maxSessionTimeout={max_timeout_ms}"]
         self.server = Server(directory, lines=[f"{line}\n" for line in settings])
         cleanup.callback(self.server.kill)
         self.server.wait()
@@ -68,7 +72,7 @@ class Scene:
     def holders(self) -> dict[str, tuple[str, str]]:
         return {lock: (name, token) for lock, name, token in self.steps()}
 
-    def locks_held_for_too_long(self, take_away: Callable[[Scene], None]) -> set[str]:
+    def locks_held_for_too_long(self, take_away: Callable[[Scene], object]) -> set[str]:
         """Returns the locks whose holder begins a step later than one timeout after it has lost the lock."""
         old = self.holders()
         take_away(self)
@@ -105,15 +109,19 @@ def close_sessions(scene: Scene) -> None:
 
 
 def overlaps_after_a_lowered_timeout(scene: Scene) -> set[str]:
-    """Returns the locks whose partitioned holder begins a step after its successor's first."""
     scene.server.stop()
-    scene.server.config.write_text(scene.server.config.read_text().replace("=40000", f"={LOWERED_TIMEOUT_MS}"))
+    scene.server.config.write_text(scene.server.config.read_text().replace(f"Timeout={MAX_TIMEOUT_MS}", f"Timeout={LOWERED_TIMEOUT_MS}"))
     scene.server.launch()
     scene.server.wait()
     # The latch and the selector elect a new leader meanwhile.
     time.sleep(LOWERED_TIMEOUT_MS / 1000)
     count = len(scene.steps())
     wait_until("work after the restart", lambda: {step[0] for step in scene.steps()[count:]} == scene.locks.keys())
+    return overlaps_in_a_partition(scene)
+
+
+def overlaps_in_a_partition(scene: Scene) -> set[str]:
+    """Returns the locks whose partitioned holder begins a step after its successor's first."""
     old, count = scene.holders(), len(scene.steps())
     for lock, (name, _) in old.items():
         scene.proxies[lock, name].partition()
@@ -123,18 +131,40 @@ def overlaps_after_a_lowered_timeout(scene: Scene) -> set[str]:
     return {lock for lock, order in orders.items() if order != sorted(order)}
 
 
+def check_unknown_timeout(directory: Path) -> None:
+    """The examples must not lock with a client whose granted timeout they have not seen."""
+    directory.mkdir()
+    for source in ("locks/unknown_timeout.py", "locks/unknown_timeout.go", "go/go.mod", "go/go.sum"):
+        shutil.copy(PROGRAMS / source, directory)
+    for library in ("kazoo", "go"):
+        shutil.copy(REPOSITORY / "docs/examples" / EXAMPLES[library], directory)
+    with contextlib.ExitStack() as cleanup:
+        server = Server(directory)
+        cleanup.callback(server.kill)
+        server.wait()
+        for command in ([REPOSITORY / ".venv/bin/python", "unknown_timeout.py"], ["go", "run", "-buildvcs=false", "."]):
+            subprocess.run([*command, f"127.0.0.1:{server.port}"], cwd=directory, check=True)
+
+
+SHORT_TIMEOUTS = [overlaps_in_a_partition, overlaps_after_a_lowered_timeout]
+
+
 def run(directory: Path, version: str) -> None:
-    def play(take_away: Callable[[Scene], None] | None, recipes: Recipes, omitted: str | None = None) -> None:
-        name = (take_away.__name__ if take_away else "lower_timeout") + "-0.5.0" * bool(omitted)
+    def play(action: Callable[[Scene], object], recipes: Recipes, omitted: str | None = None) -> None:
+        name = action.__name__ + f"-without-{omitted}" * bool(omitted)
+        # In this scenario, the server grants less than the clients request from the start.
+        max_timeout_ms = LOWERED_TIMEOUT_MS if action is overlaps_in_a_partition else MAX_TIMEOUT_MS
         with contextlib.ExitStack() as cleanup:
-            scene = Scene(directory / name, version, recipes, omitted, cleanup)
-            unsafe = scene.locks_held_for_too_long(take_away) if take_away else overlaps_after_a_lowered_timeout(scene)
+            scene = Scene(directory / name, version, recipes, omitted, max_timeout_ms, cleanup)
+            unsafe = action(scene) if action in SHORT_TIMEOUTS else scene.locks_held_for_too_long(action)
         print(f"{name}: two holders of {sorted(unsafe) or 'no lock'}", file=sys.stderr)
         assert unsafe == (set(scene.locks) if omitted else set()), name
 
     with ThreadPoolExecutor(3) as pool:
-        tasks = [pool.submit(play, take_away, RECIPES) for take_away in (delete_znodes, restore, close_sessions)]
-        tasks += [pool.submit(play, None, {"curator": RECIPES["curator"]})]
-        tasks += [pool.submit(play, delete_znodes, RECIPES, LEASE), pool.submit(play, None, {"curator": ["mutex"]}, LEASE)]
+        tasks = [pool.submit(play, action, RECIPES) for action in (delete_znodes, restore, close_sessions, *SHORT_TIMEOUTS)]
+        tasks += [pool.submit(play, action, {"kazoo": [""], "go": [""]}, GRANTED_TIMEOUT) for action in SHORT_TIMEOUTS]
+        tasks += [pool.submit(play, delete_znodes, RECIPES, LEASE)]
+        tasks += [pool.submit(play, overlaps_after_a_lowered_timeout, {"curator": ["mutex"]}, LEASE)]
+        tasks += [pool.submit(check_unknown_timeout, directory / "unknown_timeout")]
         for task in tasks:
             task.result()

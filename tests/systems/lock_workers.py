@@ -15,11 +15,12 @@ EXAMPLES = {"curator": "SafeLocks.java", "kazoo": "safe_locks.py", "go": "safe_l
 OMISSIONS = {
     ("curator", "owner-check"): ("stat.getEphemeralOwner() == session.getSessionId()", "true"),
     ("curator", "deadline"): ("* 4 / 5", "* 1000"),
-    ("kazoo", "deadline"): ("timeout * 4 / 5", "3600"),
-    ("go", "deadline"): ("timeout*4/5", "time.Hour"),
+    ("kazoo", "deadline"): ("* 4 / 5", "* 1000"),
+    ("go", "deadline"): ("*4/5", "*1000"),
 }
-# As an omitted part, this selects the examples of release 0.5.0.
-LEASE, COMMIT_WITHOUT_LEASE = "lease", "fd10e7ea"
+# As omitted parts, these select the examples of releases 0.5.0 and 0.6.0.
+LEASE, GRANTED_TIMEOUT = "lease", "granted-timeout"
+COMMITS_WITHOUT = {LEASE: "fd10e7ea", GRANTED_TIMEOUT: "b9530fb0"}
 JAVA_IMPORTS = ["java.io", "org.apache.zookeeper", "org.apache.curator.framework", "org.apache.curator.framework.state", "org.apache.curator.retry"]
 
 
@@ -55,8 +56,8 @@ def start_workers(directory: Path, library: str, omitted: str | None, curator_ve
     directory.mkdir()
     file = f"docs/examples/{EXAMPLES[library]}"
     example = (REPOSITORY / file).read_text()
-    if omitted == LEASE:
-        example = subprocess.check_output(["git", "show", f"{COMMIT_WITHOUT_LEASE}:{file}"], cwd=REPOSITORY, text=True)
+    if omitted in COMMITS_WITHOUT:
+        example = subprocess.check_output(["git", "show", f"{COMMITS_WITHOUT[omitted]}:{file}"], cwd=REPOSITORY, text=True)
     elif omitted:
         example = replace_once(example, *OMISSIONS[library, omitted])
     (directory / EXAMPLES[library]).write_text(example)
