@@ -105,8 +105,23 @@ def test_an_upgrade_keeps_the_service_its_alias_and_its_configuration(host: Host
     host.run("systemctl stop ringkeeper")
     install(host, package)
     assert host.unit("ActiveState") == "inactive"
+    data = host.run("find /var/lib/ringkeeper -ls")
     host.run("dpkg --purge ringkeeper")
-    assert host.run("find /etc -name '*keeper*'; find /var/lib/ringkeeper -mindepth 1") == ""
+    assert host.run("find /etc -name '*keeper*'") == ""
+    assert host.run("find /var/lib/ringkeeper -ls") == data
+
+
+def test_a_reinstallation_finds_what_a_purge_has_kept(host: Host, package: Path) -> None:
+    audit_log = "/var/log/ringkeeper/audit.log"
+    start = f"printf '%s\\n' audit.enable=true audit.file={audit_log} >>{CONFIGURATION}; systemctl start ringkeeper"
+    install(host, package)
+    host.run(f"{start}; ringkeeper cli create /before kept")
+    output = host.run("dpkg --purge ringkeeper")
+    assert "kept the data in /var/lib/ringkeeper" in output and audit_log in output, output
+
+    install(host, package)
+    assert "kept" in host.run(f"{start}; ringkeeper cli get /before")
+    host.run(f"ringkeeper cli create /after; systemctl stop ringkeeper; grep /before {audit_log} && grep /after {audit_log}")
 
 
 def test_tuned_loads_the_profile(host: Host, package: Path) -> None:

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from checks import check_certificates, check_secured, prometheus
 from hosts import OPERATOR, SERVERS, Host, wait_until
-from page import DEPLOY, SEPARATE_TLS_PORT, SHORT_CHECK, blocks, follow, tool
+from page import DEPLOY, SEPARATE_TLS_PORT, SHORT_CHECK, blocks, confirmed, follow, tool
 
 BACKUP = "backup-and-recovery"
 RESTORED = ["new1", "new2", "new3"]
@@ -55,6 +55,7 @@ class Operator:
     def erase(self, *names: str) -> None:
         for name in names:
             self.cluster[name].run("systemctl stop ringkeeper; dpkg --purge ringkeeper; rm -rf /etc/ringkeeper")
+            self.cluster[name].run("find /var/lib/ringkeeper -mindepth 1 -delete")
 
     def install(self, name: str) -> None:
         tool(self.admin, f"scp dist/*.deb {name}:/tmp/ringkeeper.deb")
@@ -110,7 +111,7 @@ class Operator:
         self.step(local, timer, on="zk1")
         self.step(f"sudo install -d -o {OPERATOR} /backup", "ringkeeper cli create /kept", remote)
         follow(self.admin, "time=$(date -u +%FT%T.%3NZ)", "ringkeeper cli delete /kept")
-        self.step(*blocks(BACKUP, "Undo a mistake"), "ringkeeper cli <<<$'sync /\\nget /kept'")
+        self.step(*map(confirmed, blocks(BACKUP, "Undo a mistake")), "ringkeeper cli <<<$'sync /\\nget /kept'")
         self.step(remote.splitlines()[0])
 
     def restore_on_new_hosts(self) -> None:
