@@ -159,6 +159,25 @@ fn interrupt_resumes_the_paused_server_and_reports_partial_results() {
 }
 
 #[test]
+fn a_fault_is_undone_although_loadgen_is_killed() {
+    let Some(ensemble) = Ensemble::start() else { return };
+    let (begun, done) = (ensemble.dir().join("begun"), ensemble.dir().join("done"));
+    let is_any_paused = || ensemble.processes().iter().any(|(_, state)| *state == 'T');
+    let kill_when = |flags: &str, is_due: &dyn Fn() -> bool| {
+        let running = start(&format!("failover -s {} --lead 200ms --downtime 50s {flags}", ensemble.hosts()));
+        wait_until("the fault", is_due);
+        signal(&running.0, libc::SIGKILL);
+    };
+    kill_when("--fault pause --target follower", &is_any_paused);
+    wait_until("it is resumed", || !is_any_paused());
+
+    // This fault begins only when loadgen has ended.
+    let slow = format!("touch {}; sleep 1; kill -STOP {{pid}}; touch {}", begun.display(), done.display());
+    kill_when(&format!("--fault-command '{slow}' --start-command 'kill -CONT {{pid}}'"), &|| begun.exists());
+    wait_until("it is resumed", || done.exists() && !is_any_paused());
+}
+
+#[test]
 fn unreachable_server_is_reported_before_any_fault() {
     let Some(ensemble) = Ensemble::start() else { return };
     let ran = loadgen(&format!("failover -s {},{},{NOBODY}", ensemble[0].addr(), ensemble[1].addr())).expect(1);

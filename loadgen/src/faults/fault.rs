@@ -2,6 +2,7 @@
 
 use super::args::FaultArgs;
 use super::choice::Kind;
+use super::guard::Guard;
 use super::task::Task;
 use crate::arguments::placeholder;
 use crate::arguments::server_list::Server;
@@ -32,8 +33,8 @@ pub struct Fault {
     pid: Option<u32>,
     /// Set if loadgen must restart the server with its original command line.
     launch: Option<LaunchCommand>,
-    /// The fault was injected, and not undone since.
-    is_injected: bool,
+    /// Runs what undoes the fault, if loadgen ends while it lasts.
+    guard: Option<Guard>,
 }
 
 impl Fault {
@@ -54,47 +55,59 @@ impl Fault {
         } else if commands_use_pid(args) {
             pid = Some(process::listening_on(server.address).context("{pid} needs a server on this machine")?);
         }
-        Ok(Fault { args: args.clone(), server: server.clone(), pid, launch, is_injected: false })
+        let mut fault = Fault { args: args.clone(), server: server.clone(), pid, launch, guard: None };
+        let resume = pid.filter(|_| args.kind() == Kind::Pause).map(|pid| format!("kill -CONT {pid}"));
+        let undo = resume.or_else(|| fault.start_command());
+        fault.guard = undo.map(|undo| Guard::start(&undo, args.timeout)).transpose()?;
+        Ok(fault)
     }
 
     /// Injects the fault. The task waits until the signalled process or the fault command has exited; for a pause it
     /// ends at once. After the timeout it fails: a fault command is then killed, but a signalled server is not.
-    pub fn inject(&mut self) -> Result<Task<()>> {
-        self.is_injected = true;
+    pub fn inject(&self) -> Result<Task<()>> {
         let (kind, timeout) = (self.args.kind(), self.args.timeout);
+        let guard_command = self.guard.as_ref().map(Guard::arm);
         if let (Some(signal), Some(pid)) = (kind.signal(), self.pid) {
             process::signal(pid, signal)?;
             return Ok(spawn(move || if kind == Kind::Pause { Ok(()) } else { await_exit(pid, timeout) }));
         }
         let template = self.args.fault_command.as_deref().expect("without a fault command, `prepare` finds a process");
         let command = self.server.expand_placeholders(template, self.pid);
-        Ok(spawn(move || run_to_completion(&command, timeout)))
+        Ok(spawn(move || {
+            let child = spawn_shell(&command, Stdio::inherit())?;
+            guard_command.into_iter().for_each(|guard| guard(&child));
+            await_command(child, &command, timeout)
+        }))
+    }
+
+    fn start_command(&self) -> Option<String> {
+        self.args.start_command.as_deref().map(|template| self.server.expand_placeholders(template, self.pid))
     }
 
     /// Undoes the fault. The task ends when the server is serving again; it returns the child that loadgen started, if
     /// any: the server, or the shell of the start command.
-    pub fn undo(mut self, stop: Stop) -> Result<Task<Option<Child>>> {
+    pub fn undo(self, stop: Stop) -> Result<Task<Option<Child>>> {
         if self.args.kind() == Kind::Pause
             && let Some(pid) = self.pid
         {
             process::signal(pid, Signal::CONT)?;
         }
-        self.is_injected = false;
         Ok(spawn(move || self.restore(&stop)))
     }
 
     /// Starts the server unless another program does, and waits until it is serving. Returns the child that it started,
     /// if any. After a timeout, that child keeps running.
-    fn restore(&self, stop: &Stop) -> Result<Option<Child>> {
+    fn restore(mut self, stop: &Stop) -> Result<Option<Child>> {
         let started_at = Instant::now();
         let address = self.server.address;
         // A failed lookup counts as a free port. If it is not, the new server cannot bind it, which is handled below.
         let is_port_in_use = || process::listening_on(address).is_ok();
-        let command =
-            self.args.start_command.as_deref().map(|template| self.server.expand_placeholders(template, self.pid));
+        let command = self.start_command();
         // The command may be the server itself, which must not hold loadgen's standard error open after loadgen has
         // ended.
         let mut child = command.as_ref().map(|command| spawn_shell(command, Stdio::null())).transpose()?;
+        // The command continues without loadgen.
+        self.guard.take().into_iter().for_each(Guard::dismiss);
         // Length of the server log at the latest launch, so that an error quotes no older output.
         let mut log_offset = 0;
         while !query_role(address, &self.server.security).serves() {
@@ -131,20 +144,6 @@ impl Fault {
     }
 }
 
-impl Drop for Fault {
-    /// Resumes a server that is still paused by SIGSTOP. Other faults are not undone.
-    fn drop(&mut self) {
-        if self.is_injected
-            && self.args.kind() == Kind::Pause
-            && let Some(pid) = self.pid
-            && let Err(error) = process::signal(pid, Signal::CONT)
-            && !process::has_exited(pid)
-        {
-            eprintln!("loadgen: {} may still be paused: {error}", self.server.address);
-        }
-    }
-}
-
 fn commands_use_pid(args: &FaultArgs) -> bool {
     args.fault_command.iter().chain(&args.start_command).any(|command| placeholder::contains(command, "{pid}"))
 }
@@ -176,8 +175,7 @@ fn kill_shell(child: &mut Child) -> std::io::Result<()> {
     child.wait().map(drop)
 }
 
-fn run_to_completion(command: &str, timeout: Duration) -> Result<()> {
-    let mut child = spawn_shell(command, Stdio::inherit())?;
+fn await_command(mut child: Child, command: &str, timeout: Duration) -> Result<()> {
     let command = redact(command);
     let deadline = Instant::now() + timeout;
     loop {

@@ -58,7 +58,7 @@ impl FaultInjector {
     fn inject_and_undo(&self, mut random: Random) -> Result<InjectedFault> {
         let leader = await_leader(&self.servers, self.args.timeout, &self.stop)?;
         let target = self.args.target.choose(leader, self.servers.len(), &mut random);
-        let mut fault = Fault::prepare(&self.args, &self.servers[target])?;
+        let fault = Fault::prepare(&self.args, &self.servers[target])?;
         let watch =
             self.args.needs_effect_watch().then(|| StateBeforeFault::query(&self.servers, leader, target).watch());
         let at = self.clock.now();

@@ -7,6 +7,7 @@ pub mod args;
 pub mod choice;
 pub mod effect;
 pub mod fault;
+mod guard;
 pub mod injector;
 pub mod restarted;
 pub mod task;

@@ -42,7 +42,7 @@ impl FailoverRun<'_> {
         let leader = self.await_leader()?;
         let metrics_before = self.query_election_metrics()?;
         let target = self.args.faults.target.choose(leader, self.servers.len(), &mut self.random);
-        let mut fault = Fault::prepare(&self.args.faults, &self.servers[target])?;
+        let fault = Fault::prepare(&self.args.faults, &self.servers[target])?;
         let servers = self.servers.clone();
         let state_before =
             self.poll_until_done(spawn(move || Ok(StateBeforeFault::query(&servers, leader, target))))?;
