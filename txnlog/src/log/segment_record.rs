@@ -3,7 +3,7 @@
 use super::Log;
 use crate::background::Job;
 use crate::driver::Completion;
-use crate::inventory::{self, RecordedSegment};
+use crate::inventory::{self, RecordedSegment, RecordedStop};
 use std::sync::Arc;
 
 /// Operators name this target in `logging.level`, so it does not follow the name of the module.
@@ -13,8 +13,8 @@ const LOG_TARGET: &str = "ringkeeper_txnlog::log::files";
 pub(super) struct SegmentRecord {
     /// The newest segments that the log has written to, oldest first.
     segments: Vec<RecordedSegment>,
-    /// The last segment that this process has added.
-    last_recorded: Option<u64>,
+    /// The newest segment, and the stop, that this process has recorded last.
+    last_recorded: Option<(u64, Option<RecordedStop>)>,
     /// True while a job writes the record.
     is_saving: bool,
 }
@@ -30,18 +30,20 @@ impl SegmentRecord {
 }
 
 impl Log {
-    /// Saves the record in the background if the log has moved to a new segment.
+    /// Saves the record in the background if the log has moved to a new segment, or has finished.
     pub(super) fn record_newest_segment(&mut self) {
         let Some(segment) = self.writer.segments.newest() else { return };
-        if self.segment_record.last_recorded == Some(segment.segment) || self.segment_record.is_saving {
+        let stop = (self.writer.is_finishing() && self.writer.is_finished())
+            .then(|| RecordedStop { next_batch: self.writer.durable_before(), last: self.writer.stable() });
+        if self.segment_record.last_recorded == Some((segment.segment, stop)) || self.segment_record.is_saving {
             return;
         }
         inventory::add_segment(&mut self.segment_record.segments, segment);
-        self.segment_record.last_recorded = Some(segment.segment);
+        self.segment_record.last_recorded = Some((segment.segment, stop));
         let (disk, segments) = (Arc::clone(&self.dirs.data), self.segment_record.segments.clone());
         let job = Job::once("segments", Arc::clone(&self.completions), move || {
             // The record only helps to detect deleted files, so this failure loses no data.
-            if let Err(error) = inventory::save(&*disk, &segments) {
+            if let Err(error) = inventory::save(&*disk, &segments, stop) {
                 tracing::debug!(target: LOG_TARGET, %error, "cannot write the list of transaction log segments");
             }
             Completion::Recorded

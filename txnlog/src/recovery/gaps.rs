@@ -76,6 +76,7 @@ impl Recovery {
             snapshots.iter_mut().for_each(|snapshot| snapshot.is_invalidated = snapshot.zxid > self.valid_limit);
             self.snapshots = snapshots;
             self.recorded_segments.clear();
+            self.recorded_stop = None;
             self.mark_invalidated_snapshots();
         }
         // The earlier segments count as lost: the snapshots that their markers refer to are still listed.

@@ -10,7 +10,7 @@ use crate::bug::inject_bug;
 use crate::epochs::{self, EPOCHS, Epochs, NO_ENSEMBLE};
 use crate::error::{Corruption, IoContext, OpenError};
 use crate::format::{segment_name, segment_tmp_name};
-use crate::inventory::{self, RecordedSegment};
+use crate::inventory::{self, RecordedSegment, RecordedStop};
 use crate::snapshot::{mark_as_installed, snapshot_name};
 use ringkeeper_protocol::ids::{Epoch, Standing, Zxid};
 use std::fmt;
@@ -37,12 +37,14 @@ pub struct ShortLog {
     pub removed: Option<(u64, u64)>,
     /// The fault of a log file that was in use, and is shortened or emptied.
     pub incomplete: Option<Corruption>,
+    /// Last transaction at a graceful stop, if neither the log nor the snapshot reaches it.
+    pub stopped_at: Option<Zxid>,
 }
 
 impl ShortLog {
     /// Returns true if log files were removed or damaged: copying whole files at different times does not explain it.
     pub fn is_destroyed(&self) -> bool {
-        self.removed.is_some() || self.incomplete.is_some()
+        self.removed.is_some() || self.incomplete.is_some() || self.stopped_at.is_some()
     }
 }
 
@@ -65,6 +67,9 @@ impl fmt::Display for ShortLog {
             }
             (None, Some((first, last))) => {
                 write!(f, "the newest log files are missing, {} to {}", segment_name(first), segment_name(last))?;
+            }
+            (None, None) if let Some(stopped_at) = self.stopped_at => {
+                write!(f, "the log has lost its end since the server was stopped at {stopped_at}")?;
             }
             (None, None) => f.write_str(
                 "the log is older than the data directory, which happens when the two are copied at different times",
@@ -94,8 +99,13 @@ impl Recovery {
             .filter(|(first, _)| first.segment == newest + 1 && first.after == ends_with)
             .map(|(first, last)| (first.segment, last.segment));
         let incomplete = outcome.end.and_then(|end| self.incomplete_segment(end)?.header_fault.clone());
-        let is_short = snapshot.is_some() || missing.is_some() || incomplete.is_some();
-        is_short.then_some(ShortLog { ends_with, snapshot, removed, incomplete })
+        // The record may be that of an earlier stop, since which a leader has truncated the log.
+        let lacks_batches =
+            |stop: &RecordedStop| outcome.end.is_some_and(|end| end.expected.sequence < stop.next_batch);
+        let stopped_at =
+            self.recorded_stop.filter(lacks_batches).map(|stop| stop.last).filter(|last| *last > ends_with.max(base));
+        let is_short = snapshot.is_some() || missing.is_some() || incomplete.is_some() || stopped_at.is_some();
+        is_short.then_some(ShortLog { ends_with, snapshot, removed, incomplete, stopped_at })
     }
 
     /// Returns the segment whose file lacks the part in which the log may have continued after `end`. No crash causes

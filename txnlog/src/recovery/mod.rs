@@ -46,7 +46,7 @@ use crate::disk::Disk;
 use crate::epochs::Epochs;
 use crate::error::Corruption;
 use crate::format::BatchKind;
-use crate::inventory::RecordedSegment;
+use crate::inventory::{RecordedSegment, RecordedStop};
 use ringkeeper_protocol::frame::FrameBatch;
 use ringkeeper_protocol::ids::Zxid;
 use scan::Expected;
@@ -119,6 +119,7 @@ pub struct Recovery {
     record_corruption: Option<Corruption>,
     /// Segments listed in the [inventory](crate::inventory), oldest first.
     recorded_segments: Vec<RecordedSegment>,
+    recorded_stop: Option<RecordedStop>,
     segments: Vec<Segment>,
     snapshots: Vec<Candidate>,
     /// `None` until the replay has succeeded.

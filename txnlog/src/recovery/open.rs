@@ -66,7 +66,7 @@ impl Recovery {
             }
             loaded => (loaded?, None),
         };
-        let recorded_segments = inventory::load(&*dirs.data);
+        let (recorded_segments, recorded_stop) = inventory::load(&*dirs.data);
         let mut skipped = Vec::new();
         let segments =
             open_segments(&dirs.log, snapshot.header_readers(), (purpose == Purpose::Salvage).then_some(&mut skipped))?;
@@ -80,6 +80,7 @@ impl Recovery {
             epochs,
             record_corruption,
             recorded_segments,
+            recorded_stop,
             segments,
             snapshots,
             outcome: None,

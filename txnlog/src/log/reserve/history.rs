@@ -14,7 +14,9 @@ impl Log {
     pub(super) fn trim_history(&mut self, measurement: &Measurement) {
         // Files that the operator has asked for outlast a brief use of the disk, and a download must not displace the
         // history that it is to save. The reserve still protects the log.
-        if self.reserve.has_history_fitted && !self.snapshot_config.is_history_capped || measurement.has_download {
+        let has_budget = self.reserve.disks.iter().flatten().any(|usage| usage.space.is_in_memory)
+            || self.snapshot_config.is_history_capped;
+        if self.reserve.has_history_fitted && !has_budget || measurement.has_download {
             return;
         }
         let required = purge::plan(&self.snapshots, self.snapshot_config.keep).log_through;
@@ -55,7 +57,8 @@ impl Log {
         let (kept, taken) = (measurement.per_disk(kept), measurement.per_disk(taken));
         [LOG_DISK, DATA_DISK].into_iter().find(|&disk| match self.reserve.disks[disk] {
             None => false,
-            Some(usage) if self.snapshot_config.is_history_capped => {
+            // Whatever the operator has asked for, files in memory must not get the server killed.
+            Some(usage) if self.snapshot_config.is_history_capped || usage.space.is_in_memory => {
                 kept[disk] > self.history_budget(disk, usage, taken[disk], measurement)
             }
             Some(DiskUse { space, .. }) => space.free + taken[disk].saturating_sub(kept[disk]) < space.total / 2,

@@ -109,13 +109,15 @@ fn a_history_of_an_explicit_age_yields_only_at_a_snapshot() {
 fn a_tmpfs_counts_as_no_larger_than_the_memory_that_the_process_leaves() {
     const PROCESS: u64 = DISK / 4;
     let without_history = age(&mut Bench::new(&config(SEGMENT), 3), 10);
-    let disk = new_disk(100 * DISK);
-    disk.report_tmpfs();
-    let snapshots =
-        SnapshotConfig { history_age: DAY, memory_limit: DISK, process_bytes: || PROCESS, ..snapshot_config(3) };
-    let mut bench = Bench::open_with(disk, &config(SEGMENT), snapshots, 1).0;
-    assert_is_a_fifth(age(&mut bench, 60) - without_history, DISK - DISK / 4 - PROCESS - without_history);
-    assert!(bench.log.disks().iter().flatten().all(|disk| disk.space.total == 100 * DISK));
+    for is_history_capped in [true, false] {
+        let disk = new_disk(100 * DISK);
+        disk.report_tmpfs();
+        let limited = SnapshotConfig { memory_limit: DISK, process_bytes: || PROCESS, ..snapshot_config(3) };
+        let snapshots = SnapshotConfig { history_age: DAY, is_history_capped, ..limited };
+        let mut bench = Bench::open_with(disk, &config(SEGMENT), snapshots, 1).0;
+        assert_is_a_fifth(age(&mut bench, 60) - without_history, DISK - DISK / 4 - PROCESS - without_history);
+        assert!(bench.log.disks().iter().flatten().all(|disk| disk.space.total == 100 * DISK));
+    }
 }
 
 #[test]

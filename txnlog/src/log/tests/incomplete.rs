@@ -144,3 +144,39 @@ fn a_shortened_log_that_an_earlier_release_has_repaired_still_opens() {
         assert_continues(disk, last);
     }
 }
+
+fn stop_gracefully(mut bench: Bench) -> SimDisk {
+    bench.log.finish();
+    bench.settle();
+    stop(bench)
+}
+
+#[test]
+fn erased_batches_are_a_loss_after_a_graceful_stop() {
+    let erased = |disk: &SimDisk, from: u64| {
+        let disk = disk.copy();
+        disk.scribble(&segment_name(IN_USE), from, &vec![0; (SEGMENT_BYTES - from) as usize]);
+        disk
+    };
+    let disk = stop_gracefully(member());
+    for (blocks, last) in [(3, 8), (4, 8), (5, 9)] {
+        assert_lost_after(&erased(&disk, blocks * BLOCK_BYTES), last);
+    }
+    // Only the seal is lost.
+    assert_continues(erased(&disk, USED_BYTES), 10);
+    // In the copy of a running server, they were not written yet.
+    assert_continues(erased(&stop(member()), 5 * BLOCK_BYTES), 9);
+}
+
+#[test]
+fn the_record_of_an_earlier_stop_allows_a_truncation() {
+    let disk = stop_gracefully(member());
+    let record = disk.content(SEGMENTS).unwrap();
+    let (mut bench, _) = Bench::open(disk, &config(SEGMENT_BYTES), 2, 99);
+    bench.log.truncate(Zxid(8)).unwrap();
+    bench.settle();
+    // The record is never synced.
+    let disk = stop(bench);
+    disk.scribble(SEGMENTS, 0, &record);
+    assert_continues(disk, 8);
+}
