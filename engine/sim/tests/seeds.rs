@@ -107,8 +107,9 @@ fn no_client_of_a_saturated_ensemble_starves() {
 
 #[test]
 fn operator_procedures_preserve_invariants() {
-    // In the last one, a server that was restarted during its first catch-up went on without the replicated members.
-    for seed in (0..20).chain([1_666]) {
+    // A server that was restarted during its first catch-up went on without the replicated members. And servers
+    // overwrote the edited addresses in their files just before they crashed.
+    for seed in (0..20).chain([1_666, 1_720_803]) {
         if let Err(what) = operator::run(operator::Plan::of(seed), false) {
             panic!("seed {seed}: {what}");
         }

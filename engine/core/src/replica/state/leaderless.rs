@@ -8,6 +8,8 @@ pub struct Leaderless {
     /// The first of the ticks that have found no leader since one did.
     since: Option<Instant>,
     has_had_leader: bool,
+    /// The first of the ticks that have found a leader since one did not.
+    led_since: Option<Instant>,
     /// The first of the ticks at which the other servers have served without this one.
     behind_since: Option<Instant>,
 }
@@ -22,8 +24,14 @@ impl Leaderless {
     pub fn tick(&mut self, now: Instant, has_leader: bool) -> Option<Duration> {
         self.since = self.since.or(Some(now)).filter(|_| !has_leader);
         self.has_had_leader |= has_leader;
+        self.led_since = self.led_since.or(Some(now)).filter(|_| has_leader);
         self.behind_since.take_if(|_| has_leader);
         self.since.map(|since| now.since(since))
+    }
+
+    /// Returns the time for which the server has had a leader without a break.
+    pub fn time_led(&self, now: Instant) -> Duration {
+        self.led_since.map_or(Duration::ZERO, |since| now.since(since))
     }
 
     /// Notes a tick without a leader. Returns the time for which the other servers have been serving.

@@ -61,11 +61,14 @@ impl Replica {
         self.members.has_edited_addresses()
     }
 
-    /// Returns true if this server could start with the replicated members in place of its configured entries.
+    /// Returns true if this server could start with the replicated members in place of its configured entries. Edited
+    /// addresses first get time to be replicated: a crash would otherwise lose the operator's edit.
     pub fn is_at_replicated_address(&self) -> bool {
         let own = self.config.id;
         let is_listed = self.members.replicated().is_some_and(|members| members.get(own).is_some());
-        self.is_at_home() && !(is_listed && self.members.edits().get(own).is_some())
+        let may_be_replicated = self.has_edited_addresses()
+            && self.leaderless.time_led(self.last_iteration_at) < self.config.timing.join * 2;
+        self.is_at_home() && !may_be_replicated && !(is_listed && self.members.edits().get(own).is_some())
     }
 
     /// Returns the replicated members and the invited servers, with the addresses that the links are to use.
