@@ -53,5 +53,5 @@ for dir in "$data" "${log:-$data}"; do
     find "$dir" -mindepth 1 -maxdepth 1 ! -name myid ! -name 'before-initialize.*' -exec mv -t "$aside" -- {} + || exit 1
     echo "moved the contents of $dir to $aside"
 done
-if [ -n "$id" ]; then echo "$id" >"$data/myid"; fi
+if [ -n "$id" ]; then echo "$id" >"$data/myid" || exit 1; fi
 touch "$data/initialize" && echo "initialized $(realpath -s -- "$data")"

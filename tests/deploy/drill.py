@@ -12,7 +12,7 @@ from typing import Any
 
 from containers import Container
 from hosts import HERE, OPERATOR, SERVERS, Host, wait_until
-from page import DEPLOY, blocks, follow, tool
+from page import DEPLOY, blocks, confirmed, follow, tool
 
 MIB = 1 << 20
 THROTTLED = -127
@@ -22,7 +22,7 @@ APP_ZNODES = 1000
 # Seconds. A busy machine takes many minutes to create or delete ten million znodes.
 WHOLE_TREE_TIMEOUT = 1800
 
-FIND_MISTAKE, RESTORE_SUBTREE = blocks("backup-and-recovery", "Restore one application")
+FIND_MISTAKE, RESTORE_SUBTREE = map(confirmed, blocks("backup-and-recovery", "Restore one application"))
 
 Outcome = subprocess.CompletedProcess[str]
 

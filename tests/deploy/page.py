@@ -36,6 +36,11 @@ def blocks(guide: str, first: str, last: str = "") -> list[str]:
     return [block for heading in headings[headings.index(first) : headings.index(last or first) + 1] for block in found[heading]]
 
 
+def confirmed(commands: str) -> str:
+    """Adds the consent that a restore into a running ensemble asks for at a terminal."""
+    return commands.replace("ringkeeper restore --server", "ringkeeper restore --yes --server")
+
+
 def follow(host: Host, *commands: str) -> str:
     """Runs the commands as the operator, up to the first that fails. Variables and functions last, as in one shell."""
     # `set -e` alone overlooks a failure within `a && b`.

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from drill import APP_ZNODES, FIND_MISTAKE, MIB, RESTORE_SUBTREE, Drill, Outcome, is_refused, last_zxid, succeeded
 from hosts import OPERATOR, SERVERS, Host, wait_until
-from page import blocks
+from page import blocks, confirmed
 
 BACKUP = "backup-and-recovery"
 QUOTA_EXCEEDED = -125
@@ -154,7 +154,7 @@ def set_a_quota(drill: Drill) -> None:
 def undo_a_mistake(drill: Drill) -> None:
     """The state to restore is as large as the present one, so it cannot fit."""
     succeeded(drill.outside("""echo "time=$(date -u +%FT%T.%3NZ)" >>.shell; ringkeeper cli deleteall /app/config"""))
-    outcome = drill.outside(*blocks(BACKUP, "Undo a mistake"))
+    outcome = drill.outside(*map(confirmed, blocks(BACKUP, "Undo a mistake")))
     assert is_refused(outcome, "memory")
     drill.remedies["undo"] = outcome.stdout
 
@@ -176,7 +176,7 @@ def undo_it_with_more_memory(drill: Drill) -> None:
     assert advice, "the rejected restore did not say how much memory it needs"
     for name in SERVERS:
         drill.set_memory(name, int(advice[1]) * MIB)
-    (undo,) = blocks(BACKUP, "Undo a mistake")
+    (undo,) = map(confirmed, blocks(BACKUP, "Undo a mistake"))
     succeeded(drill.outside(undo))
     check_app_is_complete(drill)
 

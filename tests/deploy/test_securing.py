@@ -14,7 +14,7 @@ import pytest
 from checks import check_secured, prometheus
 from downloads import class_path
 from hosts import ADDRESSES, DIE_WITH_PARENT, HERE, OPERATOR, SERVERS, TIMEOUT, Host, wait_until
-from page import DEPLOY, GUIDES, blocks, follow, tool
+from page import DEPLOY, GUIDES, blocks, confirmed, follow, tool
 
 GUIDE = (GUIDES / "security.md").read_text()
 CURATOR = ["org.apache.curator:curator-recipes:5.9.0", "org.apache.zookeeper:zookeeper:3.9.4"]
@@ -138,7 +138,7 @@ class Operator:
         # zk1 may not have applied the deletion yet.
         follow(self.admin, "ringkeeper cli -s zk1 sync /")
         (zxid,) = re.findall(r" deleted /orders .*to_zxid=(\w+)", tool(self.admin, find))
-        self.step(f"zxid={zxid}", restore)
+        self.step(f"zxid={zxid}", confirmed(restore))
         assert "kept" in tool(self.admin, "ringkeeper cli <<<$'sync /\\nget /orders/first'")
 
 

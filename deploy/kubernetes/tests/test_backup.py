@@ -102,6 +102,6 @@ END
     release.wait_for_rollout()
     assert "imported" in release.cli("ls /", server=3)
     manual.run("Super user")
-    assert "level" in manual.run("Finalize")
     assert "not finalized" not in release.exec(1, "ringkeeper status /etc/ringkeeper/zoo.cfg")
+    assert "level" in manual.run("Finalize")
     assert release.sh(listing) == before, "the import changed ZooKeeper's volume"

@@ -32,7 +32,7 @@ def undo(manual: Manual, release: Release, variables: str, pod: str) -> None:
         return release.sh("kubectl exec -i undo -- bash -e -o pipefail", stdin=script).stdout
 
     (zxid,) = re.findall(r"zxid=\w+", in_shell(manual.text(UNDO, SEARCH)))
-    in_shell(f"{zxid}\n{manual.text(UNDO, RESTORE)}")
+    in_shell(f"{zxid}\n{manual.text(UNDO, RESTORE).strip()} --yes")
     manual.run(UNDO, CLEAN_UP)
     assert list(release.directory.glob("before-restore.*.subtree"))
     assert "precious" in cli(release, pod, "sync /", "get /app/config/key", "stat /later")

@@ -13,6 +13,7 @@ pub mod authentication;
 #[doc(hidden)]
 pub mod defect;
 mod distinguished_name;
+pub mod ensemble_origin;
 pub mod exchange;
 pub mod frontend;
 pub mod invariant;

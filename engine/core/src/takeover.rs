@@ -9,21 +9,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The top 24 bits of the ID of an ensemble that has taken over: "ZKT". Every server that joins learns the ID, so one that was
-/// added or emptied after the takeover also knows that the sessions may return to ZooKeeper.
-const SUCCESSOR_PREFIX: u64 = 0x5a_4b54;
-const PREFIX_SHIFT: u32 = 40;
-
-/// Returns the ID of an ensemble that takes over, from a hash that all its servers compute.
-pub fn successor_id(hash: u64) -> u64 {
-    SUCCESSOR_PREFIX << PREFIX_SHIFT | hash & ((1 << PREFIX_SHIFT) - 1)
-}
-
-/// Returns true if this is the ID of an ensemble that has taken over.
-pub fn is_successor_id(ensemble: u64) -> bool {
-    ensemble >> PREFIX_SHIFT == SUCCESSOR_PREFIX
-}
-
 /// Random name of a fence.
 pub type FenceId = u64;
 pub type Fences = BTreeSet<FenceId>;

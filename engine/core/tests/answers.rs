@@ -11,7 +11,6 @@ use ringkeeper_core::zab::Epochs;
 use std::time::Duration;
 
 const MARSHALLING: i32 = ErrorCode::MarshallingError.wire();
-const EXISTS: i32 = ErrorCode::NodeExists.wire();
 const AUTH_FAILED: i32 = ErrorCode::AuthFailed.wire();
 
 /// Returns a create as it stands in a multi.
@@ -137,24 +136,23 @@ fn with_long_history() -> Tree {
 }
 
 #[test]
-fn sequence_numbers_overflow_as_in_zookeeper() {
+fn sequential_creates_are_rejected_once_the_numbers_have_run_out() {
     let config = (ReplicaConfig::default(), FrontendConfig::default());
     let mut server = Server::recover(config.0, config.1, Epochs::default(), with_long_history());
     let client = server.client();
     let next = |server: &mut Server| server.call(client, &create("/s/n-", b"", 2)).map(|body| path_of(&body));
     assert_eq!(next(&mut server).unwrap(), "/s/n-2147483646");
-    assert_eq!(next(&mut server).unwrap(), "/s/n-2147483647");
-    assert_eq!(next(&mut server), Err(EXISTS), "the count stays where it is");
-    server.call(client, &delete("/s/n-2147483647", -1)).unwrap();
-    assert_eq!(next(&mut server).unwrap(), "/s/n-2147483647");
-    // Only creates in flight count on, with a sign.
-    (0..3).for_each(|xid| server.send(client, xid, &create("/s/p-", b"", 2)));
+    assert_eq!(next(&mut server), Err(ErrorCode::BadArguments.wire()));
+    // Other creates go on. In flight, they wrap the counter.
+    for (xid, (path, flags)) in (0..).zip([("/s/a", 0), ("/s/p-", 2), ("/s/b", 0), ("/s/p-", 3)]) {
+        server.send(client, xid, &create(path, b"", flags));
+    }
     server.sync();
-    let paths = server.reads(client).into_iter().map(|read| match read {
-        Read::Reply { err: 0, body, .. } => path_of(&body),
+    let errors = server.reads(client).into_iter().map(|read| match read {
+        Read::Reply { err, .. } => err,
         other => panic!("{other:?}"),
     });
-    assert_eq!(paths.collect::<Vec<_>>(), ["/s/p-2147483647", "/s/p--2147483648", "/s/p--2147483647"]);
+    assert_eq!(errors.collect::<Vec<_>>(), [0, ErrorCode::BadArguments.wire()].repeat(2));
 }
 
 #[test]

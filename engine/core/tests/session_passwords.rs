@@ -2,12 +2,12 @@
 
 use crate::support::{Server, create, exchange, exists, unite};
 use core::time::Duration;
+use ringkeeper_core::ensemble_origin::EnsembleOrigin;
 use ringkeeper_core::frontend::FrontendConfig;
 use ringkeeper_core::ids::Standing;
 use ringkeeper_core::ids::{ConnId, Epoch, ServerId, SessionId};
 use ringkeeper_core::replica::ReplicaConfig;
 use ringkeeper_core::session::{PasswordKey, password};
-use ringkeeper_core::takeover::successor_id;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_core::zab::{Epochs, Quorum, RoleChange};
 
@@ -157,7 +157,7 @@ impl Pair {
 #[test]
 fn the_leader_stores_the_password_that_the_client_of_a_follower_has() {
     for (local, took_over) in [(false, false), (true, false), (false, true), (true, true)] {
-        let mut pair = Pair::start(local, if took_over { successor_id(7) } else { 7 });
+        let mut pair = Pair::start(local, if took_over { EnsembleOrigin::Takeover.id(7) } else { 7 });
         let (conn, session, passwd) = pair.connect(pair.follower, 0, &[0; 16]);
         assert_eq!(passwd == derived(session), took_over, "local: {local}");
         assert!(pair.lock(conn));
@@ -182,7 +182,7 @@ fn a_standalone_server_finalizes_itself_only_in_a_new_directory_and_without_a_ta
 
 #[test]
 fn an_ensemble_that_grows_from_a_standalone_takeover_does_not_finalize_itself() {
-    for (ensemble, finalizes) in [(7, true), (successor_id(7), false)] {
+    for (ensemble, finalizes) in [(7, true), (EnsembleOrigin::Takeover.id(7), false)] {
         let seed =
             Epochs { accepted: Epoch(1), current: Epoch(1), ensemble, standing: Standing::Member, ..Epochs::default() };
         let mut servers = [(1, seed), (2, Epochs::default())].map(|(id, epochs)| {

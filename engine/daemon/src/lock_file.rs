@@ -12,7 +12,7 @@ use ringkeeper_status::Needs;
 use std::fs::File;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 use std::{io, thread};
 
 /// Interval while the server is not serving, so that a backup notices promptly when it is.
@@ -22,6 +22,8 @@ const NOT_SERVING_INTERVAL: Duration = Duration::from_millis(200);
 const START_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Longest wait for the executors.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
+/// Longest wait of a shutdown for a heartbeat that is being written.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Handle of the heartbeat thread.
 pub(crate) struct HeartbeatThread {
@@ -33,7 +35,7 @@ pub(crate) struct HeartbeatThread {
 impl HeartbeatThread {
     /// Ends the heartbeats after a graceful shutdown. If that fails, a backup takes the shutdown for a crash.
     pub(crate) fn stop_and_record_shutdown(self) {
-        let Some(mut is_finished) = self.is_finished.try_lock_for(INTERVAL) else {
+        let Some(mut is_finished) = self.is_finished.try_lock_for(WRITE_TIMEOUT) else {
             return warn!("cannot record the shutdown in the lock file: a write to it is blocked");
         };
         *is_finished = true;
@@ -66,7 +68,6 @@ pub(crate) fn start(
 
 /// Writes heartbeats until the shutdown. Each round also passes on a snapshot request, if a backup has made a new one.
 fn heartbeat_loop(file: &File, executors: &Executors, is_finished: &Mutex<bool>, defers_fsync: bool) {
-    let mut last_query_at = Instant::now();
     let mut was_requested = false;
     loop {
         let at = SystemTime::now();
@@ -76,18 +77,16 @@ fn heartbeat_loop(file: &File, executors: &Executors, is_finished: &Mutex<bool>,
         if is_new_request {
             warn!("a backup has found corruption in the transaction log: taking a snapshot; check the disk");
         }
+        let is_synced = executors.sync();
         let status =
             executors.query(Needs::default(), is_new_request.then_some(AdminCommand::TakeSnapshot)).wait(QUERY_TIMEOUT);
-        // A process that was suspended may still report that it is serving although it has fallen behind.
-        let was_paused = std::mem::replace(&mut last_query_at, Instant::now()).elapsed() > 2 * INTERVAL;
-        let serving = status.as_ref().is_some_and(|status| status.serving);
+        let serving = is_synced && status.as_ref().is_some_and(|status| status.serving);
         if let Some(&(zxid, digest)) = status.as_ref().and_then(|status| status.tree.digests.last()) {
             let is_finished = is_finished.lock();
             if *is_finished {
                 return;
             }
-            let heartbeat =
-                Heartbeat { at, serving: serving && !was_paused, applied: Checkpoint { zxid, digest }, defers_fsync };
+            let heartbeat = Heartbeat { at, serving, applied: Checkpoint { zxid, digest }, defers_fsync };
             // After a failed write, the backup reports that the heartbeat is old.
             if let Err(error) = heartbeat.write(file) {
                 debug!(%error, "cannot write a heartbeat to the lock file");

@@ -188,7 +188,10 @@ const GUARANTEES: &[(&str, &str)] = &[
         "damaged logs and snapshots",
         "log_corrupted_in_the_middle_is_repaired_from_peers no_leader_is_elected_if_a_majority_has_lost_data",
     ),
-    ("`group.N`, `weight.N`", "groups_and_weights_that_are_not_plain_majorities_warn_once"),
+    (
+        "`group.N`, `weight.N`",
+        "groups_and_weights_determine_the_quorum static_members_need_a_majority_and_their_groups",
+    ),
     ("Ringkeeper and ZooKeeper in one ensemble", "data_of_another_ensemble_is_not_overwritten"),
     (
         "`zoo.cfg`; system properties, also in `JVMFLAGS` and `java.env`",

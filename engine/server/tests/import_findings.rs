@@ -1,11 +1,13 @@
 //! Tests `import`, `export` and the checks on incomplete and corrupt directories. ZooKeeper's files are written directly,
 //! because a real server produces these layouts only by chance.
 
+use crate::backup::subtree::try_restore;
 use crate::support::client::{Client, Fault};
+use crate::support::ensemble::{Ensemble, Plan};
 use crate::support::program::{assert_fails, json_object, ringkeeper};
-use crate::support::server::{Server, Target};
-use crate::support::skipped;
+use crate::support::server::{ADMIN, SUPER, Server, Target};
 use crate::support::wire::ConnectRequest;
+use crate::support::{skipped, wait_until};
 use serde_json::json;
 use std::fs;
 use std::os::unix::fs::{MetadataExt as _, chown};
@@ -107,6 +109,19 @@ impl Fixture {
             assert_eq!(output.status, Some(status), "{finding}: {output:?}");
         }
     }
+
+    /// Asserts that all report a loss, and that `import` succeeds only with the flag that its error names.
+    fn assert_is_accepted_only_on_request(&self, finding: &str) {
+        let (from, to) = (self.at("zk"), tempfile::tempdir().unwrap());
+        for [kind, verb, status] in [["snapshot", "summary", "0"], ["snapshot", "check", "1"], ["log", "check", "1"]] {
+            let output = ringkeeper(&[&kind, &verb, &from]);
+            assert!(output.out.contains(finding) || output.err.contains(finding), "{finding}: {output:?}");
+            assert_eq!(output.status, status.parse().ok(), "{finding}: {output:?}");
+        }
+        let error = assert_fails(&[&"import", &from, &to.path()], finding);
+        let (_, zxid) = error.trim().rsplit_once("--through ").unwrap();
+        json_object(&[&"import", &from, &to.path(), &"--through", &zxid]);
+    }
 }
 
 #[test]
@@ -140,7 +155,7 @@ fn import_and_checks_report_corrupt_and_missing_files() {
     zk.assert_all_report("an older snapshot was used", 0, 1);
     assert!(ringkeeper(&[&"log", &"check", &zk.at("zk"), &"--json"]).out.contains(r#""zxid":"0x2""#));
     fs::rename(zk.file("snapshot.2"), zk.file("snapshot.4")).unwrap();
-    zk.assert_all_report("snapshot.4 shows that the server had reached 0x4", 0, 1);
+    zk.assert_is_accepted_only_on_request("snapshot.4 shows that the server had reached 0x4");
     zk.log(5, &[create("/e")]);
     zk.assert_all_report("transaction 0x5 follows 0x2", 1, 1);
 
@@ -151,11 +166,72 @@ fn import_and_checks_report_corrupt_and_missing_files() {
     fs::write(zk.file("snapshot.0"), b"").unwrap();
     assert!(ringkeeper(&[&"snapshot", &"check", &zk.at("zk")]).out.contains("NOT INTACT: snapshot.0"));
     zk.log(6, &[[int(2), buffer("/a")].concat()]);
-    zk.assert_all_report("next snapshot: \"/a/child\"", 0, 1);
+    zk.assert_is_accepted_only_on_request("next snapshot: \"/a/child\"");
 
     ["snapshot.0", "snapshot.4"].iter().for_each(|name| fs::remove_file(zk.file(name)).unwrap());
     let logs_only = ringkeeper(&[&"log", &"check", &zk.at("zk")]);
     assert!(logs_only.status == Some(0) && logs_only.err.contains("transaction 0x5 follows 0x2"), "{logs_only:?}");
+}
+
+#[test]
+fn a_log_that_ends_within_its_snapshot_is_a_loss() {
+    let zk = Fixture::new();
+    fs::remove_file(zk.file("snapshot.0")).unwrap();
+    zk.snapshot(9, &[("/a", OPEN)]);
+    fs::rename(zk.file("snapshot.9"), zk.file("snapshot.7")).unwrap();
+    zk.log(7, &[set_acl("/a", 31), set_acl("/a", 31)]);
+    zk.assert_is_accepted_only_on_request("partially applied");
+}
+
+#[test]
+fn a_subtree_is_not_restored_from_incomplete_files_unless_the_loss_is_accepted() {
+    let zk = Fixture::new();
+    zk.log(1, &[create("/app")]);
+    fs::write(zk.file("log.64"), b"").unwrap();
+    let server = Server::start(Target::Ringkeeper, &[ADMIN, SUPER]);
+    let refused = try_restore(&server, &zk.at("zk"), &[]);
+    assert!(refused.status == Some(1) && refused.err.contains("accept the loss with --to-zxid 0x1"), "{refused:?}");
+    assert_eq!(try_restore(&server, &zk.at("zk"), &[&"--to-zxid", &"0x1"]).status, Some(0));
+}
+
+#[test]
+fn a_standalone_server_does_not_start_after_a_failed_import() {
+    let zk = Fixture::new();
+    let mut server = Server::prepare(Target::Ringkeeper, &[]);
+    assert_fails(&[&"import", &zk.at("mistyped"), &server.data_dir()], "mistyped");
+    server.launch();
+    assert_eq!(server.wait_for_exit(), Some(65));
+    zk.log(1, &[create("/a")]);
+    json_object(&[&"import", &zk.at("zk"), &server.data_dir()]);
+    server.restart();
+    Client::connect(server.addr()).exists("/a", false).unwrap();
+}
+
+#[test]
+fn a_member_waits_after_a_failed_import_for_a_repeat_or_another_importer() {
+    let zk = Fixture::new();
+    zk.log(1, &[create("/a")]);
+    for importer in [0, 1] {
+        let mut ensemble = Ensemble::prepare(&Plan::default());
+        assert_fails(&[&"import", &zk.at("mistyped"), &ensemble[0].data_dir()], "mistyped");
+        ensemble.iter_mut().skip(1).for_each(Server::launch);
+        // It remembers that after a restart.
+        for _ in 0..2 {
+            ensemble[0].launch();
+            for other in [1, 2] {
+                wait_until("the others wait", || ensemble[other].try_query("srvr").contains("did not finish"));
+            }
+            wait_until("it waits", || ensemble[0].try_query("srvr").contains("an unfinished import or restore"));
+            ensemble[0].kill();
+        }
+        ensemble.iter_mut().skip(1).for_each(Server::kill);
+        ensemble[1].wipe();
+        json_object(&[&"import", &zk.at("zk"), &ensemble[importer].data_dir()]);
+        ensemble.launch_all();
+        Client::connect(ensemble[0].addr()).exists("/a", false).unwrap();
+        ensemble[0].stop();
+        assert_fails(&[&"import", &zk.at("zk"), &ensemble[0].data_dir()], "is not empty");
+    }
 }
 
 #[test]

@@ -180,7 +180,7 @@ fn import_rejects_invalid_source_and_target_directories() {
         ("export", "empty", "contains no Ringkeeper data"),
         ("export", "zk", "`ringkeeper import` reads it"),
     ] {
-        assert_fails(&[&command, &at(from), &at("to")], why);
+        assert_fails(&[&command, &at(from), &at(if command == "import" { "to" } else { "back" })], why);
     }
     let output = assert_fails(&[&"import", &at("zk"), &at("nonsense")], "existing files are never overwritten");
     assert!(output.contains("version-2"), "{output}");
@@ -194,7 +194,7 @@ fn import_rejects_invalid_source_and_target_directories() {
         let output = assert_fails(&[&"import", &at(data), &at("to"), &"--zookeeper-log-dir", &at(log)], why);
         assert_eq!(output.contains("move away"), why.contains(".*) in"), "{output}");
     }
-    assert!(!at("to").exists(), "nothing was made");
+    assert!(!at("back").exists() && ringkeeper_offline::unfinished::is_unfinished(&at("to")), "nothing was made");
 }
 
 // There and back.

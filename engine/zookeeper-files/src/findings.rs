@@ -26,6 +26,11 @@ impl Finding {
 }
 
 impl Report {
+    /// Returns true if the files prove that the server had transactions which they lack.
+    pub fn lacks_transactions(&self) -> bool {
+        !self.missing.is_empty() || self.fuzzy_through.is_some() && !self.snapshot_only
+    }
+
     pub fn findings(&self) -> Vec<Finding> {
         let mut findings: Vec<Finding> = self.warnings().into_iter().map(Finding::warning).collect();
         findings.extend(self.defects().into_iter().map(Finding::defect));

@@ -52,7 +52,10 @@ impl Restores {
     }
 
     fn restore(&self, admin: SocketAddr) -> Result<String, String> {
-        self.run(&Soak::binary(), &format!("restore --server {admin} --from subtree.snap --path /restored --json"))
+        self.run(
+            &Soak::binary(),
+            &format!("restore --server {admin} --from subtree.snap --path /restored --json --yes"),
+        )
     }
 
     fn run(&self, program: &Path, arguments: &str) -> Result<String, String> {

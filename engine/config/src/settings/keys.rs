@@ -427,9 +427,9 @@ keys! {
     SERVER = Key::family("server.", Group::Ensemble)
         .help("Defines a member of the ensemble, for example `server.1=zk1:2888:3888;2181`. All servers have the same entries. See docs/reference/membership.md#entries.");
     GROUP = Key::family("group.", Group::Ensemble)
-        .help("Defines a group of servers, for example `group.N=1:2:3`. A quorum needs more than half of the weight in more than half of the groups. Each voter must be in exactly one group. See docs/reference/membership.md#groups-and-weights.");
+        .help("Defines a group of servers, for example `group.N=1:2:3`. A quorum needs more than half of the weight in more than half of the groups, and without reconfigEnabled also a majority of all voters. Each voter must be in exactly one group. See docs/reference/membership.md#groups-and-weights.");
     WEIGHT = Key::family("weight.", Group::Ensemble)
-        .help("Voting weight of server N within its group, for example `weight.N=2`. The default is 1. A server with weight 0 is never elected leader.");
+        .help("Voting weight of server N within its group, for example `weight.N=2`. The default is 1. With reconfigEnabled, a server with weight 0 is never elected leader.");
     DYNAMIC_CONFIG_FILE = Key::path("dynamicConfigFile", Group::Ensemble)
         .help("Separate file that holds the server.N entries instead of the main configuration file. With reconfigEnabled=true, the server writes a new file, `zoo.cfg.dynamic.VERSION`, on each membership change and updates this setting to point to it.");
     RECONFIG = Key::bool("reconfigEnabled", Group::Ensemble, "false")

@@ -430,6 +430,10 @@ impl Prepare<'_> {
         let (parent_key, mut key) = keys_as_zookeeper_cuts(asked, hashes)?;
         let mut parent = self.node_by_key(parent_key)?;
         self.allow(&parent.acl, perms::CREATE)?;
+        // The counter stops at its maximum, or has wrapped in ZooKeeper 3.4. A repeated number would break locks.
+        if sequential && !(0..i32::MAX).contains(&parent.creates) {
+            return Err(ErrorCode::BadArguments);
+        }
         let node_path = if sequential { numbered(asked, parent.creates).into() } else { asked.clone() };
         // A number cannot make a valid path invalid.
         if hashes.is_none() {

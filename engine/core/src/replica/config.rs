@@ -27,6 +27,8 @@ settings! {
         pub bootstrap: bool = false,
         /// With an empty disk, the server does not bootstrap an ensemble (`db.autocreate=false`).
         pub is_uninitialized: bool = false,
+        /// An import or a restore into the server's directory has not finished, so no voter begins an empty ensemble.
+        pub lacks_import: bool = false,
         /// ID of an ensemble. If the data belongs to it, this server leaves it, and bootstraps a new one
         /// (`ensemble.leave`).
         pub leave: Option<u64> = None,

@@ -1,5 +1,5 @@
 //! The parents that have used the most sequence numbers. Each create below a parent takes one, sequential or not. At
-//! 2^31 - 1 the counter stops, as in ZooKeeper, and lock recipes no longer exclude.
+//! 2^31 - 1 the counter stops, as in ZooKeeper, and sequential creates are rejected.
 
 use super::Tree;
 use std::cmp::Reverse;

@@ -11,9 +11,23 @@ impl Zab {
     pub fn require_initialization(&mut self) {
         self.shared.identity.is_uninitialized = !self.shared.settings().bootstrap;
     }
+
+    /// Keeps all voters from bootstrapping an empty ensemble with this server. Call it before the first step.
+    pub fn require_import(&mut self) {
+        self.shared.identity.lacks_import = true;
+    }
 }
 
 impl Shared {
+    /// Returns true while this empty server, whose import has not finished, sees no server with data. It then reports
+    /// that it has lost data, which rules out a bootstrap in every release. Otherwise it is a new server like any other.
+    pub(super) fn awaits_import(&self) -> bool {
+        let has_data = |status: &Status| status.rights.is_member() || status.rights.is_seed();
+        self.identity.lacks_import
+            && self.storage.epochs().ensemble == 0
+            && !self.reachable_peers().values().any(has_data)
+    }
+
     /// Returns true if this server is empty, and must neither lead nor vote for another empty one. It still follows.
     pub(super) fn awaits_initialization(&self) -> bool {
         self.identity.is_uninitialized && self.storage.epochs().ensemble == 0

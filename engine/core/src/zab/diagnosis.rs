@@ -18,6 +18,11 @@ const ORACLE_FORBIDS: &str = "this server continues alone if its oracle file beg
 const UNINITIALIZED: &str = "all voters are empty, and db.autocreate=false forbids an empty tree: check that their \
                              volumes are mounted. To begin a new ensemble, create the file `initialize` in each \
                              dataDir, and restart the servers";
+const AWAITS_IMPORT: &str = "this server's directory is that of an unfinished import or restore, so it begins no empty \
+                             ensemble: stop it and repeat that command, or start a server that has the data. To start \
+                             without data, delete the directory's contents except myid";
+const MAY_AWAIT_IMPORT: &str = "a server whose import or restore did not finish is reported in the same way, and its \
+                                own log says so";
 
 impl Zab {
     /// Explains to the operator why this server has looked for a leader for long, or does not keep up with the one it
@@ -29,6 +34,9 @@ impl Zab {
         }
         if let Some(following) = self.following().filter(|_| self.is_catching_up()) {
             return following.explain_catch_up(&self.shared);
+        }
+        if self.shared.awaits_import() {
+            return AWAITS_IMPORT.to_owned();
         }
         if let Some(peer) = self.shared.successor() {
             return format!(
@@ -280,6 +288,7 @@ impl View<'_> {
         let short = self.of(|rights| matches!(rights, VotingRights::LostTail { .. }));
         let reasons = [
             lost_data(&lost),
+            lost.iter().any(|id| self.seen[id].ensemble() == 0).then(|| MAY_AWAIT_IMPORT.to_owned()),
             // A server that asks for admission at a new address sends the same rights.
             lost.iter().any(|id| *id != self.own && self.zxids[id] != Zxid::ZERO).then(|| MAY_HAVE_MOVED.to_owned()),
             lost_tail(&short),
@@ -297,7 +306,10 @@ impl View<'_> {
         }
         match self.electorate {
             Electorate::Nobody => self.missing_voters(),
-            _ => self.delay.clone().unwrap_or_else(|| NO_QUORUM.to_owned()),
+            _ => self.delay.clone().unwrap_or_else(|| {
+                let has_groups = self.quorum.groups().is_some() || self.quorum.voter_set().is_weighted();
+                format!("{NO_QUORUM}{}", if has_groups { ", within a majority of the groups (group.N)" } else { "" })
+            }),
         }
     }
 

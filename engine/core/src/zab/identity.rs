@@ -42,6 +42,7 @@ impl LinkTraits {
 }
 
 #[derive(Clone, Hash, Debug, Default)]
+#[allow(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Identity {
     /// As of the end of the history, committed or not, whenever this server leads or looks for a leader.
     admissions: Admissions,
@@ -57,6 +58,8 @@ pub(super) struct Identity {
     own_epoch: Option<Epoch>,
     /// True if the operator has not allowed this server to bootstrap an empty ensemble.
     pub(super) is_uninitialized: bool,
+    /// True if an import or a restore into this server's directory has not finished.
+    pub(super) lacks_import: bool,
     /// Time of the first election.
     started: Option<Instant>,
 }

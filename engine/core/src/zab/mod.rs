@@ -362,6 +362,7 @@ impl Zab {
             return;
         }
         let (before, was_steady) = (self.shared.out.len(), self.is_steady());
+        self.exempt_non_members();
         self.advance_copy();
         // Each step can make another one possible: a vote completes a quorum, a saved epoch an acknowledgement.
         loop {

@@ -2,7 +2,7 @@
 //! changes, a decision takes a quorum of each active voter set.
 
 use crate::ids::ServerId;
-use crate::voters::{VoterSet, VoterSets};
+use crate::voters::{ServerSet, VoterSet, VoterSets};
 use smallvec::SmallVec;
 
 /// The voters, and the rule by which enough of them agree.
@@ -11,6 +11,10 @@ pub struct Quorum {
     voters: VoterSet,
     /// Other voter sets; a quorum of each must agree, too.
     others: VoterSets,
+    /// Groups of static members, whose rule must hold, too.
+    groups: Option<VoterSet>,
+    /// Voters that count as agreeing in those groups.
+    exempt: ServerSet,
     /// True if every server of each voter set must agree.
     unanimous: bool,
 }
@@ -25,7 +29,29 @@ impl Quorum {
     /// more than half of the groups that have any.
     pub fn of(voters: VoterSet) -> Quorum {
         assert!(!voters.is_empty(), "an ensemble has at least one voter");
-        Quorum { voters, others: VoterSets::default(), unanimous: false }
+        Quorum { voters, others: VoterSets::default(), groups: None, exempt: ServerSet::default(), unanimous: false }
+    }
+
+    /// Returns the same rule, which needs a quorum of these groups as well, if they are of the same voters.
+    ///
+    /// Static members may disagree about their groups, or ignore them, as 0.6.0 does. So the groups cannot replace the
+    /// majority, by which any two quorums still share a server. They are neither recorded nor sent.
+    pub fn and_groups(self, groups: Option<VoterSet>) -> Quorum {
+        Quorum { groups: groups.filter(|groups| groups.is_weighted() && **groups == *self.voters), ..self }
+    }
+
+    /// Returns the same rule with the groups of `own`, which a peer's status does not have.
+    pub(super) fn and_groups_of(self, own: &Quorum) -> Quorum {
+        Quorum { exempt: own.exempt, ..self.and_groups(own.groups) }
+    }
+
+    /// Lets these voters count as agreeing in the groups of static members, but not in the majority.
+    pub(super) fn set_exempt(&mut self, exempt: ServerSet) {
+        self.exempt = exempt;
+    }
+
+    pub fn groups(&self) -> Option<VoterSet> {
+        self.groups
     }
 
     /// Returns the same rule, which needs a quorum of each of these voter sets as well.
@@ -62,6 +88,7 @@ impl Quorum {
     pub fn is_reached_by(&self, agrees: impl Fn(ServerId) -> bool) -> bool {
         self.has_quorum_in(self.voters, &agrees)
             && self.others.iter().all(|voter_set| self.has_quorum_in(voter_set, &agrees))
+            && self.groups.is_none_or(|groups| reached_by_groups(&groups, |id| agrees(id) || self.exempt.contains(id)))
     }
 
     fn has_quorum_in(&self, voter_set: VoterSet, agrees: &impl Fn(ServerId) -> bool) -> bool {
@@ -77,7 +104,9 @@ impl Quorum {
     /// Returns the highest value that a quorum has reached. `value_of` gives the value that a voter has reached.
     pub fn reached<T: Ord + Copy>(&self, value_of: impl Fn(ServerId) -> T) -> T {
         let others = self.others.iter().map(|voter_set| self.reached_in(voter_set, &value_of));
-        others.fold(self.reached_in(self.voters, &value_of), T::min)
+        let reached = others.fold(self.reached_in(self.voters, &value_of), T::min);
+        let Some(groups) = &self.groups else { return reached };
+        reached.min(reached_by_groups(groups, |id| if self.exempt.contains(id) { reached } else { value_of(id) }))
     }
 
     fn reached_in<T: Ord + Copy>(&self, voter_set: VoterSet, value_of: &impl Fn(ServerId) -> T) -> T {
@@ -140,6 +169,25 @@ mod tests {
             let quorum = Quorum::majority((0..values.len()).map(|n| ServerId(n as u8)));
             assert_eq!(quorum.reached(|id| values[id.0 as usize]), reached, "{values:?}");
         }
+    }
+
+    #[test]
+    fn groups_of_static_members_apply_beside_the_majority() {
+        let plain = quorum(&[0, 1, 2, 3, 4]);
+        let groups = VoterSet::weighted(*plain.voter_set(), |id| (id.0.max(2).into(), 1));
+        let both = plain.clone().and_groups(groups);
+        for set in 0..32 {
+            let has = |id: ServerId| set >> id.0 & 1 == 1;
+            let expected = plain.is_reached_by(has) && Quorum::of(groups.unwrap()).is_reached_by(has);
+            assert_eq!((both.is_reached_by(has), both.reached(has)), (expected, expected), "{set:b}");
+        }
+        let mut relaxed = both.clone();
+        relaxed.set_exempt([ServerId(3)].into_iter().collect());
+        for (count, expected) in [(2, false), (3, true)] {
+            let has = |id: ServerId| id.0 < count;
+            assert_eq!((relaxed.is_reached_by(has), relaxed.reached(has)), (expected, expected), "{count}");
+        }
+        assert_eq!(quorum(&[0, 1, 2]).and_groups(groups), quorum(&[0, 1, 2]), "they are groups of other voters");
     }
 
     #[test]

@@ -77,7 +77,7 @@ impl Status {
     /// Quorum that the server needs in order to lead; `own` if it has not sent its voter sets yet.
     pub fn quorum(&self, own: &Quorum) -> Quorum {
         match self.voters {
-            Voters::Known { configured, active } => Quorum::of(configured).and_of(active),
+            Voters::Known { configured, active } => Quorum::of(configured).and_of(active).and_groups_of(own),
             Voters::Pending => own.clone(),
         }
     }
@@ -157,7 +157,11 @@ impl Zab {
             current: shared.storage.epochs().current,
             // The peers would get a status for each transaction of a takeover's copy, and need none.
             last: if self.takeover.is_some() { Zxid::ZERO } else { shared.storage.last() },
-            rights: shared.voting_rights(),
+            rights: if shared.awaits_import() {
+                VotingRights::LostData { ensemble: 0 }
+            } else {
+                shared.voting_rights()
+            },
             candidacy: self.candidacy(),
             full: shared.storage.is_full(),
             voters: Voters::Known { configured: shared.voters.current(), active: shared.active_voter_sets() },

@@ -1,7 +1,7 @@
 //! The voter sets of a server: the one that it counts by, the configured one, the next one, and the earlier ones in its
 //! epoch record, which a new leader still needs a majority of. A leader changes them in `leader/voter_change.rs`.
 
-use super::{Quorum, Shared, Voters};
+use super::{Quorum, Role, Shared, Voters, Zab};
 use crate::defect::inject_bug;
 use crate::ids::ServerId;
 use crate::voters::{VoterSet, VoterSets};
@@ -68,6 +68,22 @@ impl VoterState {
     /// Returns to the configured voters, for a new ensemble.
     pub(super) fn reset(&mut self) {
         *self = VoterState::new(self.configured.clone(), false);
+    }
+}
+
+impl Zab {
+    /// Exempts the reachable voters that are no members from the groups of static members. Such a server, as one with a new
+    /// disk, cannot vote until a leader has admitted it, so groups that need it would never have a leader again.
+    pub(super) fn exempt_non_members(&mut self) {
+        let shared = &mut self.shared;
+        let Some(groups) = shared.voters.current.groups() else { return };
+        let rights =
+            |id| if id == shared.id() { Some(shared.voting_rights()) } else { Some(shared.reachable(id)?.rights) };
+        let exempt = groups.iter().filter(|id| rights(*id).is_some_and(|rights| !rights.is_member())).collect();
+        shared.voters.current.set_exempt(exempt);
+        if let Role::Leading(leading) = &mut self.role {
+            leading.set_exempt(exempt);
+        }
     }
 }
 

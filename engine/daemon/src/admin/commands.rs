@@ -2,6 +2,7 @@
 
 use super::call::Call;
 use super::command_io::{CommandInput, Fields, response};
+use super::context::NOT_SYNCED;
 use super::http::{Method, Pool, Response, Status, Upload};
 use super::{json, restore, server_log, snapshot, stored_snapshots, takeover, transactions};
 use crate::executor::{AdminCommand, Lane};
@@ -180,6 +181,10 @@ fn run(command: &Command, name: &str, call: Call<'_>) -> Response {
     let Needs { watches, sessions, metrics, paths, .. } = command.needs;
     // Only these parts of the status contain paths.
     let viewer = if watches || sessions || metrics || paths { call.viewer() } else { Viewer::Nothing };
+    // A backup asks for the state that it must reach.
+    if primary_name == "hash" && call.request.argument("sync") == Some("true") && !call.context.sync() {
+        return response(primary_name, Status::SERVICE_UNAVAILABLE, Some(NOT_SYNCED.to_owned()), Value::Null);
+    }
     let server = match call.context.query_for(&viewer, command.needs, command.before) {
         Ok(server) => server,
         Err(reason) => {

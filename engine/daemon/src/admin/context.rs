@@ -15,6 +15,8 @@ use std::time::Duration;
 use thiserror::Error;
 use tokio::sync::OwnedSemaphorePermit;
 
+/// Error after [`AdminContext::sync`] has failed.
+pub(super) const NOT_SYNCED: &str = "the server has no leader, or cannot catch up with it";
 /// Executors that take longer to respond are reported as stuck.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longest wait for earlier listings of the same kind.
@@ -81,6 +83,11 @@ impl AdminContext {
     /// see.
     pub(crate) fn query(&self, needs: Needs, before: Option<AdminCommand>) -> Result<ServerStatus, StatusError> {
         self.query_for(&Viewer::anonymous(&self.server), needs, before)
+    }
+
+    /// See [`Executors::sync`].
+    pub(super) fn sync(&self) -> bool {
+        self.server.progress.is_started() && self.executors.sync()
     }
 
     /// As [`AdminContext::query`], with the paths that this viewer may see.

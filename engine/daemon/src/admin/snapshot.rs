@@ -3,7 +3,7 @@
 
 use super::call::Call;
 use super::command_io;
-use super::context::AdminContext;
+use super::context::{AdminContext, NOT_SYNCED};
 use super::http::{Body, Response, Status, Upload};
 use super::rejection::Rejection;
 use crate::executor::AdminCommand;
@@ -31,6 +31,9 @@ pub(super) struct SnapshotFile {
 pub(super) fn handle(name: &str, call: Call<'_>, upload: &Upload<'_>) -> Result<Response, Rejection> {
     let context = call.context;
     admit_download(call, upload)?;
+    if !context.sync() {
+        return Err(Rejection::new(Status::SERVICE_UNAVAILABLE, NOT_SYNCED));
+    }
     let (limit, allowed) = match call.request.argument("before_restore") {
         Some("true") => (&context.safety_copy_limit, "two restores"),
         _ => (&context.snapshot_limit, "one snapshot"),

@@ -20,8 +20,6 @@ pub(super) fn handle(name: &str, call: Call<'_>, upload: &Upload<'_>) -> Result<
         })
     };
     let Some(wanted) = call.request.argument("zxid") else {
-        // A copy of the history begins with this request, and must have the latest writes also on a follower.
-        call.open_synced_session().map_err(|error| Rejection::new(Status::SERVICE_UNAVAILABLE, error))?;
         let (ensemble, snapshots) = list()?;
         let snapshots: Vec<u64> = snapshots.iter().map(|zxid| zxid.0).collect();
         let fields = json!({"ensemble": format!("{ensemble:016x}"), "snapshots": snapshots});

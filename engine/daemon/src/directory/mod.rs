@@ -19,7 +19,7 @@ use contents::Contents;
 use diagnosis::{Diagnosis, diagnose_io_error};
 use ringkeeper_config::exit::Status;
 use ringkeeper_config::{Config, UnusablePath, keys};
-use ringkeeper_offline::unfinished;
+use ringkeeper_offline::{Directories, unfinished};
 use rustix::fs::Access;
 use std::path::Path;
 use std::{fs, io};
@@ -82,9 +82,8 @@ fn check_directories(config: &Config) -> Result<(), DirectoryError> {
             Err(error) => return Err(required.io_error(&error).into()),
         }
         if *required.path == dirs.data && unfinished::is_unfinished(required.path) {
-            let diagnosis =
-                Diagnosis::new(Status::Damaged, unfinished::REASON.to_owned(), unfinished::REMEDY.to_owned());
-            return Err(required.unusable(diagnosis).into());
+            // What such a run has left is not examined, because the server deletes it.
+            return if may_abandon(config) { Ok(()) } else { Err(unfinished_error(config, None).into()) };
         }
         let contents = Contents::read(required.path).map_err(|diagnosis| required.unusable(diagnosis))?;
         check_contents(&contents, expected_owner.as_ref()).map_err(|diagnosis| required.unusable(diagnosis))?;
@@ -99,6 +98,26 @@ fn check_directories(config: &Config) -> Result<(), DirectoryError> {
             unusable: mismatch_message::describe(&mismatch, config, &dirs),
         }),
     }
+}
+
+/// Returns true if this server can get its data from other voters, although its own import or restore has not finished.
+fn may_abandon(config: &Config) -> bool {
+    let ensemble = config.ensemble.as_ref();
+    ensemble.is_some_and(|ensemble| !ensemble.bootstrap && ensemble.voter_ids().any(|id| id != ensemble.id))
+}
+
+/// Deletes what an unfinished import or restore has left, if the server can follow another one instead.
+pub(crate) fn abandon_unfinished(config: &Config) -> Result<(), UnusablePath> {
+    let StorageDirs { data, log, .. } = StorageDirs::from_config(config);
+    if may_abandon(config) {
+        unfinished::abandon(&Directories { data, log }).map_err(|error| unfinished_error(config, Some(error)))?;
+    }
+    Ok(())
+}
+
+fn unfinished_error(config: &Config, cause: Option<anyhow::Error>) -> UnusablePath {
+    let reason = format!("{}{}", unfinished::REASON, cause.map(|cause| format!(" ({cause:#})")).unwrap_or_default());
+    required_directories(config)[0].unusable(Diagnosis::new(Status::Damaged, reason, unfinished::REMEDY.to_owned()))
 }
 
 /// Checks that the directories can be written, or made if they are missing. Changes nothing.

@@ -17,12 +17,19 @@ impl SequenceWarnings {
     /// Logs the warnings that are due. `highest` has the paths and counters of the parents with the highest counters.
     pub(super) fn warn(&mut self, now: Instant, highest: &[(String, u32)]) {
         for (path, used) in highest.iter().filter(|(path, used)| self.admit_warning(now, path, *used)) {
-            warn!(
-                path,
-                remaining = MAX_SEQUENCE.saturating_sub(*used),
-                "this znode is running out of sequence numbers for its children; without any, locks and queues below \
-                 it break. Stop its clients, and delete and recreate it"
-            );
+            match MAX_SEQUENCE.saturating_sub(*used) {
+                0 => error!(
+                    path,
+                    "this znode has run out of sequence numbers, so sequential creates below it are rejected. Stop \
+                     its clients, and delete and recreate it"
+                ),
+                remaining => warn!(
+                    path,
+                    remaining,
+                    "this znode is running out of sequence numbers for its children; without any, sequential creates \
+                     below it are rejected. Stop its clients, and delete and recreate it"
+                ),
+            }
         }
     }
 

@@ -65,6 +65,7 @@ pub fn run(config: Config, controls: RuntimeControls) -> Result<(), ServerFailed
     let fd_limit = raise_fd_limit().map_err(failed("raising the open file limit"))?;
 
     let Some(config) = directory::wait_until_usable(config, &controls.reload)? else { return Ok(()) };
+    directory::abandon_unfinished(&config)?;
     directory::examine_access(&config)?;
     let (security, reloaders) = security::load(&config)?;
     let authentication = reloaders.credentials.clients.clone();
@@ -246,6 +247,7 @@ fn prepare_replica(config: &Config, seed: u64, record: Option<&Record>) -> Resul
         log_disk_bytes: resources::log_disk_bytes(config),
         took_over: record.is_some_and(|record| record.votes.decided.is_some()),
         may_create_tree: directory::StorageDirs::from_config(config).may_create_tree(),
+        lacks_import: ringkeeper_offline::unfinished::is_unfinished(&config.data.dir),
         defects: defects::from_environment(),
     };
     Ok(ReplicaConfig { password_key: Some(PasswordKey::new(&secret)), ..replica_config(config, inputs) })

@@ -31,6 +31,8 @@ pub(super) struct ReplicaInputs {
     pub(super) took_over: bool,
     /// See [`StorageDirs::may_create_tree`](crate::directory::StorageDirs::may_create_tree).
     pub(super) may_create_tree: bool,
+    /// An import or a restore into the data directory has not finished.
+    pub(super) lacks_import: bool,
     pub(super) defects: Defects,
 }
 
@@ -51,7 +53,7 @@ pub(super) fn prepare_config(config: &Config) -> PrepareConfig {
 }
 
 pub(super) fn replica_config(config: &Config, inputs: ReplicaInputs) -> ReplicaConfig {
-    let ReplicaInputs { seed, memory, log_disk_bytes, took_over, may_create_tree, defects } = inputs;
+    let ReplicaInputs { seed, memory, log_disk_bytes, took_over, may_create_tree, lacks_import, defects } = inputs;
     let Config { sessions, tree, snapshots, .. } = config;
     let defaults = Timing::default();
     // A standalone server has no followers, so it keeps no recent transactions in memory.
@@ -72,6 +74,7 @@ pub(super) fn replica_config(config: &Config, inputs: ReplicaInputs) -> ReplicaC
         history_bytes: history_bytes(config, ensemble, memory),
         bootstrap: ensemble.bootstrap,
         is_uninitialized: !may_create_tree,
+        lacks_import,
         leader_serves: ensemble.leader_serves,
         uses_observer_master: ensemble.uses_observer_master,
         local_sessions: ensemble.local_sessions,

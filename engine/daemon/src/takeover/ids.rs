@@ -1,11 +1,12 @@
 //! The IDs of a takeover: random ones for fences and data directories, and the derived ID of the new ensemble.
 
-use ringkeeper_core::takeover::{Fences, successor_id};
+use ringkeeper_core::ensemble_origin::EnsembleOrigin;
+use ringkeeper_core::takeover::Fences;
 use sha2::{Digest as _, Sha256};
 
 /// Returns the ID of the ensemble that continues after these fences. All its servers compute the same one.
 pub fn ensemble_id(fences: &Fences) -> u64 {
-    successor_id(hash_fences(fences))
+    EnsembleOrigin::Takeover.id(hash_fences(fences))
 }
 
 /// Returns true if the ensemble with this ID has continued after these fences. Earlier builds used the whole hash as
@@ -37,7 +38,7 @@ mod tests {
     #[test]
     fn a_successor_is_recognized_by_its_id_and_by_that_of_earlier_builds() {
         let (fences, others) = ([7].into(), [8].into());
-        assert!(ringkeeper_core::takeover::is_successor_id(ensemble_id(&fences)));
+        assert!(EnsembleOrigin::Takeover.is_of(ensemble_id(&fences)));
         for id in [ensemble_id(&fences), 0xa3eb_8db8_9fc5_123d] {
             assert!(is_successor(id, &fences) && !is_successor(id, &others));
         }

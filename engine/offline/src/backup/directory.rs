@@ -26,7 +26,7 @@ const STAT_BLOCK_BYTES: u64 = 512;
 pub struct BackupDir {
     pub path: PathBuf,
     /// The ensemble ID; 0 until the first run has contacted a server.
-    pub(super) ensemble: u64,
+    pub ensemble: u64,
     /// Holds the lock, if the backup is open for writing.
     identity: File,
     /// True if this process has created the directory.

@@ -12,10 +12,12 @@ use std::path::Path;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// Time between two heartbeats.
-pub const INTERVAL: Duration = Duration::from_secs(1);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Age beyond which a heartbeat has been missed.
-const MAX_AGE: Duration = INTERVAL.saturating_mul(2);
+pub const INTERVAL: Duration = Duration::from_millis(500);
+/// Longest wait of a heartbeat for the writes that the ensemble has acknowledged. A slow disk delays them.
+pub const SYNC_TIMEOUT: Duration = Duration::from_secs(8);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Age beyond which a heartbeat has been missed. A server of 0.6.0 writes one each second.
+const MAX_AGE: Duration = Duration::from_secs(2);
 /// Prefix of the second line, which holds [`Heartbeat::defers_fsync`]. Earlier releases read only the first line.
 const DEFERS_FSYNC: &str = "defers-fsync=";
 /// The third line, which a graceful shutdown removes. It repeats the checksum of the first line, so it does not apply
@@ -24,9 +26,9 @@ const RUNNING: &str = "running=";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Heartbeat {
-    /// Time just before the server's status was queried.
+    /// Time at which the server began this heartbeat.
     pub at: SystemTime,
-    /// True if the server leads, or follows a leader and keeps up with it.
+    /// True if the server serves, and `applied` has every write that was acknowledged before `at`.
     pub serving: bool,
     pub applied: Checkpoint,
     /// True if a power failure can undo committed transactions (`log.durability`).
@@ -48,7 +50,7 @@ impl Heartbeat {
         file.write_all_at(format!("{fields} {crc:08x}\n{DEFERS_FSYNC}{defers}\n{RUNNING}{crc:08x}\n").as_bytes(), 0)
     }
 
-    /// Returns `None` if the file is empty, as under releases through 0.2.0.
+    /// Returns `None` if the file is empty, as while a server starts for the first time.
     ///
     /// # Errors
     /// The file cannot be read, or does not hold a valid heartbeat, as while it is being written.
@@ -73,6 +75,26 @@ impl Heartbeat {
             newest = Heartbeat::read(data_dir).unwrap_or(first);
         }
         Ok(newest)
+    }
+
+    /// Waits for a heartbeat that the server begins after this call.
+    pub(crate) fn wait_for_next(data_dir: &Path) -> io::Result<Heartbeat> {
+        let (called_at, started_at) = (SystemTime::now(), Instant::now());
+        let mut newest = Heartbeat::read(data_dir)?;
+        let mut is_first = true;
+        while started_at.elapsed() < SYNC_TIMEOUT + MAX_AGE {
+            std::thread::sleep(POLL_INTERVAL);
+            // A read fails if it overlaps a write; the next iteration repeats it.
+            let Some(next) = Heartbeat::read(data_dir).ok().flatten().filter(|next| Some(*next) != newest) else {
+                continue;
+            };
+            // The first may have been in progress. The second needs no clock, which may be another host's.
+            if !is_first || (called_at..=SystemTime::now()).contains(&next.at) {
+                return Ok(next);
+            }
+            (newest, is_first) = (Some(next), false);
+        }
+        Err(io::ErrorKind::TimedOut.into())
     }
 
     /// Returns true if no heartbeat was missed, by this machine's clock.

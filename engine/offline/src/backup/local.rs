@@ -100,15 +100,14 @@ impl Source for LocalSource<'_> {
             if !self.from.in_use() {
                 return Ok(if is_member { self.stopped_member_state() } else { self.stopped_state() });
             }
-            let reason = match Heartbeat::wait_for_current(&self.from.data) {
-                Ok(None) => return Ok(ServerState::Serving(None)),
-                Ok(Some(heartbeat)) if heartbeat.serving => {
+            let reason = match Heartbeat::wait_for_next(&self.from.data) {
+                Ok(heartbeat) if heartbeat.serving => {
                     return Ok(ServerState::Serving(Some(heartbeat.applied)));
                 }
-                Ok(Some(_)) => "is not serving (see `ringkeeper status`)".to_owned(),
+                Ok(_) => "is not serving (see `ringkeeper status`)".to_owned(),
                 Err(error) => describe_heartbeat_error(&error),
             };
-            if started_at.elapsed() > SERVING_TIMEOUT {
+            if started_at.elapsed() > SERVING_TIMEOUT && self.from.in_use() {
                 return Ok(ServerState::Stale(reason));
             }
             std::thread::sleep(POLL_INTERVAL);
@@ -184,7 +183,7 @@ fn describe_heartbeat_error(error: &io::Error) -> String {
     match error.kind() {
         // The heartbeat is outdated, partly written or absent.
         io::ErrorKind::TimedOut | io::ErrorKind::InvalidData | io::ErrorKind::NotFound => {
-            "is starting or does not respond (if it was rolled back to release 0.2.0, empty its file `lock`)".to_owned()
+            "is starting or does not respond".to_owned()
         }
         _ => format!("has an unknown status (cannot read its file `lock`: {error})"),
     }

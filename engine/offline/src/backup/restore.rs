@@ -274,7 +274,7 @@ mod tests {
     ) -> anyhow::Result<Restored> {
         let mut restored = rebuild(from, target, progress)?;
         let epoch = restored.tree.last_zxid().epoch();
-        source::bootstrap(to, &mut restored.tree, epoch)?;
+        source::bootstrap(crate::unfinished::Unfinished::begin(to)?, &mut restored.tree, epoch)?;
         Ok(restored)
     }
 

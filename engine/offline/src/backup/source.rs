@@ -16,7 +16,7 @@ pub struct Checkpoint {
 /// Whether a server has its ensemble's newest transactions.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ServerState {
-    /// It serves clients, and has applied this state, if it reports one.
+    /// It serves clients. This state, if it reports one, has every write that was acknowledged before the request.
     Serving(Option<Checkpoint>),
     /// A standalone server that is stopped: nothing newer exists.
     Complete,

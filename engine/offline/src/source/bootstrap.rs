@@ -7,6 +7,7 @@
 use crate::directories::{Directories, new_identity};
 use crate::unfinished::Unfinished;
 use anyhow::Context as _;
+use ringkeeper_core::ensemble_origin::EnsembleOrigin;
 use ringkeeper_core::ids::{Epoch, Standing, WallMs};
 use ringkeeper_core::tree::Tree;
 use ringkeeper_host::clock::Clock;
@@ -25,16 +26,12 @@ const NODES_PER_POLL: usize = 4096;
 /// Small, since the log gets no transactions: the server creates segments of its own size.
 const SEGMENT_BYTES: u64 = 64 << 10;
 
-/// Writes the state into empty directories, after removing the membership of its former ensemble from `tree`. `epoch`
-/// is the highest one in its history.
-pub fn bootstrap(directories: &Directories, tree: &mut Tree, epoch: Epoch) -> anyhow::Result<()> {
+/// Writes the state, after removing the membership of its former ensemble from `tree`. `epoch` is the highest one in its
+/// history.
+pub fn bootstrap(to: Unfinished, tree: &mut Tree, epoch: Epoch) -> anyhow::Result<()> {
     tree.forget_ensemble();
-    let unfinished = Unfinished::begin(directories)?;
-    let written = write(&unfinished.staging, tree, epoch, Clock::start().wall(), true);
-    let result = written.and_then(|()| unfinished.complete());
-    result.with_context(|| {
-        format!("{} is incomplete, and no server will start on it: run this command again", directories.data.display())
-    })
+    let writing = format!("writing {}", to.directories().data.display());
+    write(&to.staging, tree, epoch, Clock::start().wall(), true).and_then(|()| to.complete()).context(writing)
 }
 
 /// Writes a snapshot of the tree into empty temporary directories, and returns its path.
@@ -72,7 +69,7 @@ fn write(
     let mut log = pollster::block_on(Log::repair_and_start(recovery, &log_disk, DriverKind::Thread, clock.now()))?;
     // Epoch 0 would tell a server that it has no history.
     let epoch = epoch.max(Epoch(1));
-    let ensemble = new_identity();
+    let ensemble = EnsembleOrigin::Import.id(new_identity());
     log.save_epochs(Epochs {
         accepted: epoch,
         current: epoch,
@@ -197,14 +194,14 @@ mod tests {
         let directories = Directories::new(&tmp.path().join("data"), Some(&tmp.path().join("log")));
         directories.must_be_empty().unwrap();
         let mut tree = tree(20_000);
-        bootstrap(&directories, &mut tree, Epoch(6)).unwrap();
+        bootstrap(Unfinished::begin(&directories).unwrap(), &mut tree, Epoch(6)).unwrap();
         let found = read(directories.open_read_only().unwrap()).unwrap();
         assert_eq!((found.tree.last_zxid(), found.tree.digest()), (Zxid(0x5_0000_0007), tree.digest()));
         assert_eq!((found.epochs.accepted, found.epochs.current, found.uncommitted), (Epoch(6), Epoch(6), None));
         assert!(found.epochs.is_member() && !found.epochs.shared && found.epochs.ensemble != 0);
         assert!(directories.must_be_empty().is_err());
         let again = Directories::new(&tmp.path().join("again"), None);
-        super::bootstrap(&again, &mut tree, Epoch(6)).unwrap();
+        bootstrap(Unfinished::begin(&again).unwrap(), &mut tree, Epoch(6)).unwrap();
         let other = read(again.open_read_only().unwrap()).unwrap().epochs.ensemble;
         assert_ne!(found.epochs.ensemble, other, "two ensembles from one state have different IDs");
     }

@@ -1,9 +1,12 @@
 //! The marker of an unfinished data directory: an epoch record with a version that no server accepts.
 
+use super::staging_id;
 use crate::directories::{IGNORED_NAMES, new_identity};
-use crate::files::{create, names, sync};
-use ringkeeper_txnlog::epochs::EPOCHS;
+use crate::files::{create, names, sync, write_atomically};
+use ringkeeper_txnlog::disk::ViewDisk;
+use ringkeeper_txnlog::epochs::{self, EPOCHS};
 use ringkeeper_txnlog::format::BLOCK;
+use ringkeeper_txnlog::snapshot::snapshot_zxid;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write as _};
 use std::ops::Range;
@@ -30,6 +33,8 @@ pub(super) enum Marker {
     Blank,
     /// `id` is random, and also names the run's staging directories.
     Written { id: u64 },
+    /// Only the staging directories are left. A server may have started, but has not joined an ensemble.
+    Abandoned { id: u64 },
 }
 
 /// Encodes the marker, in the layout of an epoch record (`docs/internals/formats.md`).
@@ -44,8 +49,19 @@ fn encode_marker(id: u64) -> Vec<u8> {
     block
 }
 
-/// Returns `None` if the directory has no epoch record, or that of a server.
+/// Returns `None` if no restore or import is unfinished.
 pub(super) fn read_marker(data: &Path) -> io::Result<Option<Marker>> {
+    let is_empty = || {
+        let has_snapshot = names(data).is_ok_and(|names| names.iter().any(|name| snapshot_zxid(name).is_some()));
+        !has_snapshot
+            && epochs::load(&*ViewDisk::new(data)).is_ok_and(|record| record.is_none_or(|it| it.ensemble == 0))
+    };
+    let abandoned = || staging_id(data).filter(|_| is_empty()).map(|id| Marker::Abandoned { id });
+    Ok(read_record(data)?.or_else(abandoned))
+}
+
+/// Returns `None` if the directory has no epoch record, or that of a server.
+fn read_record(data: &Path) -> io::Result<Option<Marker>> {
     let record = match fs::read(data.join(EPOCHS)) {
         Err(e) if matches!(e.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Ok(None),
         record => record?,
@@ -71,9 +87,15 @@ pub(super) fn write_marker(data: &Path) -> io::Result<()> {
         // A server may have been started on the empty directory: its record must not be replaced.
         None => File::options().write(true).create_new(true).mode(0o600).open(path)?,
         Some(Marker::Blank) => create(&path)?,
-        Some(Marker::Written { .. }) => return sync(data),
+        Some(Marker::Written { .. } | Marker::Abandoned { .. }) => return sync(data),
     };
     file.write_all(&encode_marker(new_identity()))?;
     file.sync_all()?;
     sync(data)
+}
+
+/// Puts the marker of an abandoned run back. The caller must hold the lock, which a server on the directory would have.
+pub(super) fn restore_marker(data: &Path, id: u64) -> anyhow::Result<()> {
+    write_atomically(&data.join(EPOCHS), |file| file.write_all(&encode_marker(id)))?;
+    Ok(sync(data)?)
 }

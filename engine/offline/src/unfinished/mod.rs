@@ -4,15 +4,19 @@
 //! then written into a staging directory below each, and moved up: log and snapshots first, and last the real epoch
 //! record, which replaces the marker. After an interruption the directories are untouched, complete, or rejected by
 //! every release.
+//!
+//! A member of an ensemble can [`abandon`] the run, to follow a server that has the data. The empty staging directories
+//! then stand in for the marker, until the server has joined an ensemble.
 
 mod marker;
 
 use crate::directories::{Directories, IGNORED_NAMES};
 use crate::files::{create_dir_durably, names, sync};
 use anyhow::Context as _;
-use marker::{Marker, read_marker, write_marker};
+use marker::{Marker, read_marker, restore_marker, write_marker};
 use ringkeeper_txnlog::disk::{LOCK, PROBE};
 use ringkeeper_txnlog::epochs::EPOCHS;
+use ringkeeper_txnlog::inventory::SEGMENTS;
 use ringkeeper_txnlog::recovery::Dirs;
 use std::fs;
 use std::io::ErrorKind;
@@ -22,19 +26,46 @@ use std::path::Path;
 const STAGING_PREFIX: &str = "unfinished.";
 /// Prefixes of all names that an interrupted run, or an older server that rejected the directories, leaves there.
 const LEFTOVER_PREFIXES: [&str; 8] = [STAGING_PREFIX, EPOCHS, "snap.", "segment.", "identity.", "owner", LOCK, PROBE];
+/// Prefixes of the further files of a server that has waited for an ensemble.
+const WAITING_SERVER_PREFIXES: [&str; 6] = [SEGMENTS, "reserve", "addresses", "ensemble-key", "former-", "initialize"];
 /// Files in a log's directory that hold no transactions. An older server creates them before it rejects the data.
 const LOG_METADATA_FILES: [&str; 4] = [LOCK, PROBE, "identity.log", "owner"];
 
 /// Error message for an unfinished directory; it follows the path.
-pub const REASON: &str = "is incomplete: a restore or an import into it was interrupted, or is still running";
+pub const REASON: &str =
+    "is incomplete: a restore or an import into it has failed, was interrupted, or is still running";
 /// Hint that is printed with [`REASON`].
-pub const REMEDY: &str = "run the same `ringkeeper restore` or `ringkeeper import` again";
+pub const REMEDY: &str = "run `ringkeeper restore` or `ringkeeper import` again; to start without data instead, delete the directory's contents except myid";
 
-/// Returns true if a restore or an import into this data directory was interrupted, or is still running. Returns false
-/// if its epoch record cannot be read.
+/// Returns true if a restore or an import into this data directory has not finished. Returns false if its
+/// epoch record cannot be read.
 pub fn is_unfinished(data: &Path) -> bool {
     // A read error is reported when the caller opens the epoch record itself.
     read_marker(data).is_ok_and(|marker| marker.is_some())
+}
+
+/// Lets a server start without data on directories whose restore or import has not finished. They stay
+/// [unfinished](is_unfinished) until it has joined an ensemble; the next call after that removes the last traces.
+///
+/// # Errors
+/// The restore or import is still running, or the file system fails.
+pub fn abandon(to: &Directories) -> anyhow::Result<()> {
+    // The server reports a directory that cannot be read.
+    match read_marker(&to.data).ok().flatten() {
+        Some(Marker::Abandoned { .. }) => {}
+        Some(Marker::Blank | Marker::Written { .. }) => {
+            let run = Unfinished::begin(to)?;
+            run.staging.each().try_for_each(create_dir_durably)?;
+            fs::remove_file(to.data.join(EPOCHS))?;
+        }
+        None => {
+            if let Some(id) = staging_id(&to.data).filter(|_| !to.in_use()) {
+                // One that cannot be removed does no harm.
+                to.each().for_each(|dir| drop(fs::remove_dir(dir.join(staging_name(id)))));
+            }
+        }
+    }
+    Ok(())
 }
 
 impl Directories {
@@ -58,14 +89,17 @@ fn leftovers(to: &Directories, dir: &Path, marker: Option<Marker>) -> anyhow::Re
     };
     names.retain(|name| !IGNORED_NAMES.contains(&name.as_str()) && !to.has_dir_within(&dir.join(name)));
     let belongs_to_run = match marker {
-        Some(Marker::Written { id }) => dir == to.data || names.contains(&staging_name(id)),
+        Some(Marker::Written { id } | Marker::Abandoned { id }) => dir == to.data || names.contains(&staging_name(id)),
         Some(Marker::Blank) => dir == to.data,
         None => false,
     };
     let is_leftover = |name: &str| match marker {
-        Some(_) if belongs_to_run => LEFTOVER_PREFIXES.iter().any(|prefix| name.starts_with(prefix)),
+        Some(_) if belongs_to_run => {
+            LEFTOVER_PREFIXES.iter().chain(&WAITING_SERVER_PREFIXES).any(|prefix| name.starts_with(prefix))
+        }
         Some(_) => LOG_METADATA_FILES.contains(&name),
-        None => false,
+        // A failed run leaves these, and its remedy empties only the data directory.
+        None => dir != to.data && [LOCK, PROBE].contains(&name),
     };
     if let Some(name) = names.iter().find(|name| !is_leftover(name)) {
         anyhow::bail!(
@@ -80,8 +114,13 @@ fn staging_name(id: u64) -> String {
     format!("{STAGING_PREFIX}{id:016x}")
 }
 
+/// Returns the ID in the name of a staging directory, if there is one.
+fn staging_id(dir: &Path) -> Option<u64> {
+    names(dir).ok()?.iter().find_map(|name| u64::from_str_radix(name.strip_prefix(STAGING_PREFIX)?, 16).ok())
+}
+
 /// Directories that this process is filling. No server starts on them.
-pub(super) struct Unfinished {
+pub struct Unfinished {
     to: Directories,
     /// Directories that the state is written into.
     pub(super) staging: Directories,
@@ -94,14 +133,16 @@ impl Unfinished {
     ///
     /// # Errors
     /// The directories hold anything else, another process uses them, or the file system fails.
-    pub(super) fn begin(to: &Directories) -> anyhow::Result<Unfinished> {
+    pub fn begin(to: &Directories) -> anyhow::Result<Unfinished> {
         to.must_be_empty()?;
         let context = || format!("preparing {}", to.data.display());
         create_dir_durably(&to.data).and_then(|()| write_marker(&to.data)).with_context(context)?;
         let (locks, _) = to.open_locked()?;
         // Read under the lock: another run may have written its own record before.
-        let Some(Marker::Written { id }) = read_marker(&to.data).with_context(context)? else {
-            anyhow::bail!("{} was modified by another process", to.data.display());
+        let id = match read_marker(&to.data).with_context(context)? {
+            Some(Marker::Written { id }) => id,
+            Some(Marker::Abandoned { id }) => restore_marker(&to.data, id).map(|()| id)?,
+            _ => anyhow::bail!("{} was modified by another process", to.data.display()),
         };
         for dir in to.each() {
             remove_leftovers(to, dir, id)?;
@@ -109,6 +150,10 @@ impl Unfinished {
         let staging_in = |dir: &Path| dir.join(staging_name(id));
         let staging = Directories { data: staging_in(&to.data), log: staging_in(&to.log) };
         Ok(Unfinished { to: to.clone(), staging, _locks: locks })
+    }
+
+    pub fn directories(&self) -> &Directories {
+        &self.to
     }
 
     /// Moves all files to their final place, so that servers start on them. The files must be closed and synced.
@@ -194,6 +239,15 @@ mod tests {
         assert!(message(&other).unwrap_err().contains("other is not empty (it contains segment.0"));
         fs::write(to.data.join("notes.txt"), "").unwrap();
         assert!(message(&to).unwrap_err().contains("notes.txt"));
+    }
+
+    #[test]
+    fn a_run_can_begin_again_after_only_the_data_directory_was_emptied() {
+        let tmp = tempfile::tempdir().unwrap();
+        let to = Directories::new(&tmp.path().join("data"), Some(&tmp.path().join("log")));
+        drop(Unfinished::begin(&to).unwrap());
+        fs::remove_dir_all(&to.data).unwrap();
+        Unfinished::begin(&to).unwrap();
     }
 
     #[test]

@@ -11,7 +11,7 @@ use crate::files::names;
 use crate::memory::ensure_available;
 use anyhow::Context as _;
 use detect::find_version_dir;
-use ringkeeper_core::ids::{Epoch, WallMs};
+use ringkeeper_core::ids::{Epoch, WallMs, Zxid};
 use ringkeeper_core::tree::Tree;
 use ringkeeper_zookeeper_files::{
     FileError, Files, Finding, Loaded, REPAIRED_SUFFIX, Repairs, Report, into_tree, load, log_zxid, snapshot_zxid,
@@ -40,6 +40,16 @@ pub struct Converted {
     pub report: Report,
     pub repairs: Repairs,
     pub findings: Vec<Finding>,
+}
+
+impl Converted {
+    /// If the files prove that transactions or parents are missing, returns the last zxid that selects this same state.
+    pub fn zxid_to_accept_loss(&self) -> Option<Zxid> {
+        let is_incomplete = self.report.lacks_transactions() || !self.repairs.unreachable.is_empty();
+        // A lower zxid would rule out the snapshot.
+        let in_snapshot = self.report.fuzzy_through.map_or(Zxid::ZERO, |zxid| Zxid(zxid.cast_unsigned()));
+        is_incomplete.then(|| self.tree.last_zxid().max(in_snapshot))
+    }
 }
 
 impl ZooKeeperDirs {

@@ -51,7 +51,8 @@ impl Operator {
         line: &str,
         mut intercept: impl FnMut(&str) -> Option<u64>,
     ) -> ProgramOutput {
-        let mut command = command(&[&"restore", &"--json", &"--server", &self.proxy.local_addr().unwrap().to_string()]);
+        let mut command =
+            command(&[&"restore", &"--json", &"--yes", &"--server", &self.proxy.local_addr().unwrap().to_string()]);
         command.args(line.split(' ')).env("RINGKEEPER_AUTH", "digest:super:admin").current_dir(self.dir.path());
         let running = std::thread::spawn(move || run(&mut command));
         while !running.is_finished() {

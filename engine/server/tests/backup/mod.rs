@@ -1,6 +1,8 @@
 //! Tests backups of a server under load, restored to an exact transaction. The server's own snapshots, which other code
 //! makes, give the expected states.
 
+mod consent;
+mod current;
 mod history;
 mod random;
 mod stopped_member;
@@ -15,6 +17,7 @@ use crate::support::program::{assert_fails, command, json_object, json_objects, 
 use crate::support::server::{Server, Target};
 use crate::support::wire::{op, open_acl};
 use crate::support::{wait_until, workload};
+use ringkeeper_offline::unfinished::is_unfinished;
 use serde_json::Value;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -112,7 +115,7 @@ fn backup_restores_to_a_point_in_time() {
     ] {
         assert_fails(&[&"restore", &from, &at("nowhere"), &"--to-zxid", &zxid], why);
     }
-    assert!(!at("nowhere").exists());
+    assert!(is_unfinished(&at("nowhere")));
 }
 
 #[test]
@@ -135,7 +138,7 @@ fn lost_end_of_a_backup_is_reported_and_completed_by_the_next_run() {
     let why = format!("was backed up through {second}, but the transactions after {first}");
     let output = assert_fails(&[&"restore", &backup, &at("newest")], &why);
     assert!(
-        !at("newest").exists() && output.contains(&format!("restore what is left with --to-zxid {first}")),
+        is_unfinished(&at("newest")) && output.contains(&format!("restore what is left with --to-zxid {first}")),
         "{output}"
     );
     let list = json_object(&[&"restore", &backup, &"--list"]);
@@ -233,7 +236,7 @@ fn offline_commands_honor_a_separate_log_directory() {
     assert_fails(&[&"export", &data, &at("exported")], missed);
     assert!(assert_fails(&[&"snapshot", &"summary", &data], missed).contains("pass --log-dir"));
     assert_fails(&[&"restore", &data, &at("saved")], "pass its zoo.cfg");
-    assert!(!at("backup").exists() && !at("exported").exists() && !at("saved").exists());
+    assert!(!at("backup").exists() && !at("exported").exists() && is_unfinished(&at("saved")));
 
     let taken = json_object(&[&"backup", &data, &at("backup"), &"--log-dir", &log]);
     assert!(taken["new_transactions"].as_u64() >= Some(10), "{taken}");

@@ -1,5 +1,6 @@
 //! `restore --path`, from each kind of source.
 
+use crate::ensemble::upgrade::forget_origin;
 use crate::ensemble::upgrade::{fixture_path, format_level, old_program};
 use crate::support::client::{Client, create_body};
 use crate::support::ensemble::{Ensemble, Plan};
@@ -12,7 +13,10 @@ use std::path::Path;
 
 pub fn try_restore(server: &Server, from: &Path, more: Args<'_>) -> ProgramOutput {
     let mut command = command(&[&"restore", &"--server", &server.admin().to_string(), &"--from", &from]);
-    run(command.args(["--path", "/app", "--auth", "digest:super:admin", "--json"]).args(more).current_dir(server.dir()))
+    run(command
+        .args(["--path", "/app", "--auth", "digest:super:admin", "--json", "--yes"])
+        .args(more)
+        .current_dir(server.dir()))
 }
 
 pub fn restore(server: &Server, from: &Path, more: Args<'_>) -> Value {
@@ -120,13 +124,26 @@ fn a_subtree_moves_from_a_backup_a_snapshot_and_zookeeper_files() {
 }
 
 #[test]
-fn a_restored_directory_names_the_finalize_step_and_keeps_its_level_until_then() {
+fn a_restored_directory_finalizes_itself() {
+    let mut origin = finalized(&[]);
+    fill(&mut Client::connect(origin.addr()));
+    origin.stop();
+    let mut server = Server::prepare(Target::Ringkeeper, &[ADMIN, SUPER]);
+    json_object(&[&"restore", &origin.data_dir(), &server.data_dir()]);
+    server.restart();
+    shell(&server, "deleteall /app");
+    restore(&server, &origin.data_dir(), &[]);
+    assert_restored(&server);
+}
+
+#[test]
+fn data_of_an_earlier_release_keeps_its_level_until_it_is_finalized() {
     let mut origin = finalized(&[]);
     fill(&mut Client::connect(origin.addr()));
     origin.stop();
     let (from, mut server) = (origin.data_dir(), Server::prepare(Target::Ringkeeper, &[ADMIN, SUPER]));
-    let restored = run(&mut command(&[&"restore", &from, &server.data_dir()]));
-    assert!(restored.err.contains("`ringkeeper members finalize`") && !restored.out.contains("final"), "{restored:?}");
+    json_object(&[&"restore", &from, &server.data_dir()]);
+    forget_origin(&server.data_dir());
     server.restart();
     shell(&server, "deleteall /app");
     for cost in ["ringkeeper members finalize", "rules out a downgrade", "`takeover back` then needs"] {
@@ -147,7 +164,7 @@ fn the_logs_name_the_caller_of_a_download_and_of_each_kind_of_restore() {
     json_object(&[&"backup", &"--server", &admin, &"--to", &snapshot]);
     shell(&server, "deleteall /app");
     restore(&server, &server.config_file(), &[&"--to-zxid", &zxid]);
-    json_object(&[&"restore", &"--server", &admin, &"--from", &snapshot, &"--no-safety-copy"]);
+    json_object(&[&"restore", &"--yes", &"--server", &admin, &"--from", &snapshot, &"--no-safety-copy"]);
     server.stop();
     let output = server.output();
     for operation in ["downloadPath\tznode=/app", "restorePath\tznode=/app", "restore"] {

@@ -212,14 +212,22 @@ fn a_whole_restore_can_be_undone_at_once_after_a_backup() {
     let (admin, snapshot) = (server.admin().to_string(), server.dir().join("today.snap"));
     json_object(&[&"backup", &"--server", &admin, &"--to", &snapshot]);
     client.create("/later", b"", 0).unwrap();
-    let restored =
-        ringkeeper(&[&"restore", &"--server", &admin, &"--from", &snapshot, &"--auth", &"digest:super:admin"]);
+    let restored = ringkeeper(&[
+        &"restore",
+        &"--yes",
+        &"--server",
+        &admin,
+        &"--from",
+        &snapshot,
+        &"--auth",
+        &"digest:super:admin",
+    ]);
     let saved = restored.err.split_once("saved in ").and_then(|(_, rest)| rest.split_once(':'));
     let (saved, _) = saved.unwrap_or_else(|| panic!("{restored:?}"));
     assert!(client.exists("/later", false).is_err());
-    json_object(&[&"restore", &"--server", &admin, &"--from", &saved]);
+    json_object(&[&"restore", &"--yes", &"--server", &admin, &"--from", &saved]);
     client.exists("/later", false).unwrap();
-    assert_fails(&[&"restore", &"--server", &admin, &"--from", &snapshot], "two restores every 300 s");
+    assert_fails(&[&"restore", &"--server", &admin, &"--from", &snapshot, &"--yes"], "two restores every 300 s");
 }
 
 #[test]

@@ -232,6 +232,33 @@ fn a_running_server_takes_over_changed_ports_and_keeps_its_clients() {
 }
 
 #[test]
+fn static_members_need_a_majority_and_their_groups() {
+    // The first server has more weight than the others together.
+    let mut ensemble = Ensemble::of(&Plan { settings: &[("group.1", "1:2:3"), ("weight.1", "3")], ..Plan::default() });
+    ensemble[0].kill();
+    wait_until("no quorum", || ensemble[1].try_query("srvr").contains("a majority of the groups"));
+    // The groups need it, although it cannot vote before a leader has admitted its new disk.
+    ensemble[0].wipe();
+    ensemble[0].launch();
+    ensemble.wait_until_serving();
+    Client::connect(ensemble[0].addr()).create("/admitted", b"", 0).unwrap();
+    // From then on, it is needed for every write again.
+    let mut client = Client::connect(ensemble[1].addr());
+    ensemble[0].pause();
+    std::thread::scope(|scope| {
+        let write = scope.spawn(|| client.create("/waits", b"", 0));
+        std::thread::sleep(std::time::Duration::from_millis(300));
+        let is_acknowledged = write.is_finished();
+        ensemble[0].resume();
+        assert!(!is_acknowledged && write.join().unwrap().is_ok());
+    });
+    ensemble[1].kill();
+    Client::connect(ensemble[ensemble.leader_without(1)].addr()).create("/with-both", b"", 0).unwrap();
+    ensemble[2].kill();
+    ensemble[0].wait_until_without_leader();
+}
+
+#[test]
 fn groups_and_weights_determine_the_quorum() {
     let mut ensemble = ensemble(3, &[]);
     let mut operator = operator(&ensemble[0]);

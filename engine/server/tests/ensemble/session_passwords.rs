@@ -135,11 +135,10 @@ fn the_console_closes_local_and_global_sessions_without_showing_their_passwords(
 }
 
 #[test]
-fn finalize_succeeds_on_a_standalone_server_without_permission() {
+fn finalize_fails_on_a_standalone_server_without_permission() {
     let server = Server::start(Target::Ringkeeper, &[]);
     let output = ringkeeper(&[&"members", &"-s", &server.addr().to_string(), &"finalize"]);
-    assert!(output.status == Some(0) && output.out.contains("standalone server"), "{output:?}");
-    assert!(output.err.contains("warning: the format level is unchanged"), "{output:?}");
+    assert!(output.status == Some(1) && output.err.contains("super user"), "{output:?}");
 }
 
 #[test]

@@ -14,6 +14,8 @@ use crate::support::server::{ADMIN, SUPER, Server, Settings, Target, ringkeeper_
 use crate::support::wire::ConnectRequest;
 use crate::support::workload::{self, NodeView, contents};
 use crate::support::{TIMEOUT, skipped, wait_until};
+use ringkeeper_txnlog::disk::FsDisk;
+use ringkeeper_txnlog::epochs::{self, Epochs};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -38,6 +40,13 @@ pub fn format_level(program: &Path) -> u64 {
     let version = format!("| {} |", banner.split_whitespace().nth(1).unwrap());
     let row = include_str!("../../../../docs/internals/formats.md").lines().find(|line| line.starts_with(&version));
     row.expect("the table has each version").split('|').nth(3).unwrap().trim().parse().unwrap()
+}
+
+/// Gives a restored directory a plain ensemble ID, like that of a standalone server of an earlier release.
+pub fn forget_origin(data_dir: &Path) {
+    let disk = FsDisk::open(data_dir).unwrap();
+    let record = epochs::load(&*disk).unwrap().unwrap();
+    epochs::save(&*disk, Epochs { ensemble: 7, ..record }, Default::default()).unwrap();
 }
 
 fn has_newer_formats_than(release: &Path) -> bool {
@@ -233,15 +242,21 @@ fn the_last_release_reads_snapshots_of_its_level_and_rejects_others_without_disc
 }
 
 #[test]
-fn an_ensemble_that_begins_with_data_takes_level_one() {
-    let mut ensemble = Ensemble::prepare(&Plan::default());
-    Stored { archive: fixture_path("76ae192b", "backup.tar.gz"), ..Stored::of("76ae192b", "ensemble") }
-        .unpack(&ensemble[0]);
-    let data = ensemble[0].data_dir();
-    json_object(&[&"restore", &data.with_file_name("backup"), &data]);
-    ensemble.launch_all();
-    wait_until("it is finalized", || json_objects(&[&"log", &"dump", &data]).iter().any(|txn| txn["level"] == 1));
-    assert!(ensemble[0].query("srvr").contains("Upgrade: not finalized"));
+fn an_ensemble_that_begins_with_data_takes_level_one_unless_it_is_restored() {
+    for (is_restored, level) in [(false, 1), (true, 2)] {
+        let mut ensemble = Ensemble::prepare(&Plan::default());
+        Stored { archive: fixture_path("76ae192b", "backup.tar.gz"), ..Stored::of("76ae192b", "ensemble") }
+            .unpack(&ensemble[0]);
+        let data = ensemble[0].data_dir();
+        json_object(&[&"restore", &data.with_file_name("backup"), &data]);
+        if !is_restored {
+            forget_origin(&data);
+        }
+        ensemble.launch_all();
+        let has_level = || json_objects(&[&"log", &"dump", &data]).iter().any(|txn| txn["level"] == level);
+        wait_until("it is finalized", has_level);
+        wait_until("its status", || ensemble[0].query("srvr").contains("Upgrade: not finalized") != is_restored);
+    }
 }
 
 #[test]

@@ -117,7 +117,7 @@ fn backup_and_restore_commands_work_over_https() {
 
     client.delete("/b", -1).unwrap();
     client.create("/c", b"", 0).unwrap();
-    assert_eq!(runs("restore", "ca.pem", &["--from", "now.snap"]), Ok(()));
+    assert_eq!(runs("restore", "ca.pem", &["--from", "now.snap", "--yes"]), Ok(()));
     assert!(client.exists("/b", false).is_ok() && client.exists("/c", false).is_err(), "it is as it was");
 }
 

@@ -120,7 +120,7 @@ fn stop_marker_never_reaches_another_ensemble() {
         client.delete("/kept", -1).unwrap();
     };
     for from in [&file, &backup] {
-        assert_warns(&[&"restore", &"--server", &url(&new), &"--from", from]);
+        assert_warns(&[&"restore", &"--yes", &"--server", &url(&new), &"--from", from]);
         assert_restored();
     }
     assert!(!new.has_logged(&[WARNING]), "the command must not rely on the server");
@@ -277,7 +277,7 @@ fn backup_and_restore_work_from_the_command_line() {
     assert_eq!(std::fs::metadata(file).unwrap().permissions().mode() & 0o777, 0o600, "it holds all data");
 
     client.set("/a", b"2", -1).unwrap();
-    let restored = json_object(&[&"restore", &"--server", &url, &"--from", &file]);
+    let restored = json_object(&[&"restore", &"--yes", &"--server", &url, &"--from", &file]);
     assert_eq!((&restored["snapshot_zxid"], restored["nodes"].as_u64()), (&taken["zxid"], Some(5)), "{restored}");
     client.sync("/").unwrap();
     assert_eq!(client.get("/a", false).unwrap().0.as_deref(), Some(&b"1"[..]));
@@ -293,14 +293,14 @@ fn backup_and_restore_work_from_the_command_line() {
     }
     client.sync("/").unwrap();
     json_object(&[&"backup", &data_dir, &backup]);
-    json_object(&[&"restore", &"--server", &url, &"--from", &backup, &"--to-zxid", &marked]);
+    json_object(&[&"restore", &"--yes", &"--server", &url, &"--from", &backup, &"--to-zxid", &marked]);
     client.sync("/").unwrap();
     assert_eq!(client.get("/a", false).unwrap().0.as_deref(), Some(&b"4"[..]));
 
     // The third restore names a time: its last transaction counts.
     let log = json_objects(&[&"log", &"dump", &data_dir]);
     let expected = log.iter().take_while(|txn| txn["time"].as_str().unwrap() <= at).last().unwrap();
-    let restored = json_object(&[&"restore", &"--server", &url, &"--from", &backup, &"--to-time", &at]);
+    let restored = json_object(&[&"restore", &"--yes", &"--server", &url, &"--from", &backup, &"--to-time", &at]);
     assert_eq!(restored["snapshot_zxid"], expected["zxid"], "{restored}");
 
     assert_fails(&[&"backup", &"--server", &url, &"--to", &backup], "use --into");
@@ -314,7 +314,8 @@ fn backup_and_restore_work_from_the_command_line() {
         (["restore", "--from"], None, "pass --auth digest:user:password"),
         (["restore", "--from"], Some("--auth=digest:a:b"), "permission denied (403): check --auth"),
     ] {
-        let output = run(command(&[&words[0], &"--server", &url, &words[1], &file]).args(auth));
+        let consent = (words[0] == "restore").then_some("--yes");
+        let output = run(command(&[&words[0], &"--server", &url, &words[1], &file]).args(auth).args(consent));
         assert!(
             output.status == Some(1) && output.err.contains(why) && !output.err.contains("Authorization"),
             "{output:?}"
@@ -353,9 +354,9 @@ fn a_time_after_the_backup_is_fetched_and_the_present_state_is_kept() {
     // As two plans that were declined.
     (0..2)
         .for_each(|_| assert_eq!(request_snapshot(server.admin(), AUTHORIZATION, "?before_restore=true").status, 200));
-    assert_fails(&[&"restore", &"--server", &url, &"--from", &file], "try again in ");
+    assert_fails(&[&"restore", &"--server", &url, &"--from", &file, &"--yes"], "try again in ");
     assert_fails(&[&"restore", &"--server", &url, &"--from", &backup, &"--to-time", &"2200-01-01T00:00:00Z"], "future");
-    json_object(&[&"restore", &"--server", &url, &"--from", &backup, &"--to-time", &at]);
+    json_object(&[&"restore", &"--yes", &"--server", &url, &"--from", &backup, &"--to-time", &at]);
     client.sync("/").unwrap();
     assert!(client.exists("/good", false).is_ok() && client.exists("/mistake", false).is_err());
     let mut files = std::fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().path());

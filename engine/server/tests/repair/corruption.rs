@@ -2,7 +2,7 @@
 
 use super::started;
 use crate::support::load::{Load, check};
-use crate::support::program::json_object;
+use crate::support::program::{assert_fails, json_object};
 use crate::support::server::{Server, Settings};
 use crate::support::wait_until;
 use ringkeeper_config::exit::Status;
@@ -179,6 +179,7 @@ fn restore_salvages_data_that_all_servers_have_moved_aside() {
     ensemble.iter().for_each(|server| drop(server.wait_for("ringkeeper restore DATA_DIR NEW_DIR")));
     ensemble.kill_all();
     assert!(!newest[0].exists(), "it was put aside");
+    assert_fails(&[&"export", &ensemble[0].data_dir(), &tmp.path().join("exported")], "writes may be missing");
     let reported = json_object(&[&"restore", &ensemble[0].data_dir(), &tmp.path().join("saved")]);
     let name = newest[0].file_name().unwrap().to_str().unwrap();
     let zxid = u64::from_str_radix(name.strip_prefix("snap.").unwrap(), 16).unwrap();

@@ -19,6 +19,6 @@ fn the_guides_two_commands_undo_a_deletion() {
     let [list, restore] = &commands.collect::<Vec<_>>()[..] else { panic!("{section}") };
     let listed = expect(&mut secured.exported(list), 0, "deleted /app count=2");
     let zxid = listed.split_once("to_zxid=").unwrap().1.lines().next().unwrap();
-    expect(&mut secured.exported(&restore.replace("\"$zxid\"", zxid)), 0, "2 recreated");
+    expect(&mut secured.exported(&(restore.replace("\"$zxid\"", zxid) + " --yes")), 0, "2 recreated");
     expect(&mut secured.exported("cli get /app/config"), 0, "good");
 }

@@ -47,7 +47,9 @@ impl Deployment {
     }
 
     pub(super) fn has_quorum_without(&self, missing: &[ServerId]) -> bool {
-        let quorum = Quorum::of(self.members(None).voter_list().expect("the groups can be counted"));
+        let voters = self.members(None).voter_list().expect("the groups can be counted");
+        let quorum =
+            if self.reconfig { Quorum::of(voters) } else { Quorum::majority(voters.iter()).and_groups(Some(voters)) };
         quorum.is_reached_by(|id| !missing.contains(&id))
     }
 

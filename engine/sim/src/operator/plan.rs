@@ -148,7 +148,7 @@ impl Plan {
             voters,
             observers: u8::from(voters > 1 && rng.percent(35)),
             reconfig,
-            groups: reconfig && voters != 2 && rng.percent(20),
+            groups: voters != 2 && rng.percent(20),
             local_sessions: rng.percent(25),
             uses_observer_master: rng.percent(50),
             wildcard: rng.percent(20),

@@ -91,7 +91,7 @@ fn state(server: &ServerStatus) -> Vec<Family> {
         Family::gauge(
             "ringkeeper_highest_sequence_number",
             "Highest number of children ever created below one existing znode; 0 while all are below 2^24. At \
-             2147483647, sequential znodes repeat their number and locks no longer exclude. The server log names the \
+             2147483647, sequential creates below it are rejected. The server log names the \
              znode from half of that on.",
             server.tree.highest_sequences.first().map_or(0, |(_, count)| *count),
         ),

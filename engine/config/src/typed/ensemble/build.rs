@@ -44,7 +44,7 @@ pub fn build(settings: &mut Settings, data: Option<&Path>, problems: &mut Proble
     Some(Ensemble {
         id,
         name: settings.text(&keys::ENSEMBLE_NAME).unwrap_or_default().to_owned(),
-        groups: groups.unwrap_or_default(),
+        groups,
         members: servers.into_iter().map(|(_, member)| member).collect(),
         hold_clients: settings.millis(&keys::HOLD_CLIENTS),
         read_only_after: settings
@@ -90,25 +90,19 @@ fn collect_entries(
     given
 }
 
-/// Checks the number of voters, and returns the `group.N` and `weight.N` entries that apply; `None` if a quorum is a
-/// simple majority.
+/// Checks the number of voters, and returns the `group.N` and `weight.N` entries that apply.
 fn build_quorum_rule(
     settings: &Settings,
     servers: &[ServerEntry],
     reconfig: Reconfig,
     problems: &mut Problems,
-) -> Option<String> {
-    let voters: Vec<u8> = servers.iter().filter(|(_, member)| member.votes).map(|(_, member)| member.id).collect();
+) -> String {
+    let voters = servers.iter().filter(|(_, member)| member.votes).count();
     // With reconfiguration the count may be off: a joining server lists itself before it is a member.
-    if !reconfig.enabled || voters.is_empty() {
-        entries::check_voter_count(settings, servers, voters.len(), problems);
+    if !reconfig.enabled || voters == 0 {
+        entries::check_voter_count(settings, servers, voters, problems);
     }
-    let groups =
-        reconfig.enabled.then(|| groups::entries(settings, servers.iter().map(|(_, member)| member))).flatten();
-    if groups.is_none() {
-        groups::warn_if_ignored(settings, &voters, problems);
-    }
-    groups
+    groups::entries(settings, servers.iter().map(|(_, member)| member), problems)
 }
 
 fn find_local_entry<'a>(

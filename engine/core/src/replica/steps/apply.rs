@@ -2,6 +2,7 @@
 //! has been applied.
 
 use super::Replica;
+use super::own_sync::OWN_CONN;
 use crate::exchange::{Answer, Committed, Origin, Outcome};
 use crate::frame::{Frame, FrameBatch};
 use crate::ids::{ConnId, Epoch, SessionId, Tag, Zxid};
@@ -277,6 +278,10 @@ impl Replica {
         }
         let upgrade = self.submitted.get(tag).and_then(|entry| entry.upgraded());
         let Some(outcome) = self.submitted.take_outcome(tag) else { return false };
+        if conn == OWN_CONN {
+            self.own_syncs.complete();
+            return true;
+        }
         if let Some(upgrade) = upgrade {
             self.upgrade_refused(iteration, upgrade);
         }

@@ -18,6 +18,7 @@
 //! - a later write of it was committed, but the reason for rejecting this one was lost (`apply.rs`).
 
 use super::Replica;
+use super::own_sync::OWN_CONN;
 use crate::ids::{ServerId, SessionId, Zxid};
 use crate::replica::iteration::{Iteration, millis};
 use crate::replica::leader::{TreeReplacement, is_marked};
@@ -94,7 +95,7 @@ impl Replica {
 
     /// Makes the unanswered requests go to the new leader, or closes their connections.
     fn resubmit(&mut self, iteration: &mut Iteration<'_>) {
-        for (conn, session) in self.submitted.start_over() {
+        for (conn, session) in self.submitted.start_over().into_iter().filter(|(conn, _)| *conn != OWN_CONN) {
             if self.clients.conn_of(session) == Some(conn) || self.local.owner(conn, session).is_some() {
                 self.clients.withdraw(conn);
             }

@@ -5,6 +5,7 @@ use super::Replica;
 use super::proposals::NO_REQUEST;
 use crate::acl::Id;
 use crate::defect::inject_bug;
+use crate::ensemble_origin::EnsembleOrigin;
 use crate::error_code::ErrorCode;
 use crate::exchange::Outcome;
 use crate::frame::{FrameBatch, FrameBuf, FrameHeader, LEVEL_ADMISSIONS, encode};
@@ -52,15 +53,18 @@ impl Replica {
     }
 
     /// Finalizes a new ensemble or standalone server, which has no release to return to, as soon as the releases of all
-    /// its members are known. Data that it begins with may come from the last release, and must stay readable for that.
+    /// its members are known. Unless it is imported or restored, data that it begins with may come from the last release,
+    /// and must stay readable for that.
     pub(super) fn finalize_new_ensemble(&mut self, iteration: &Iteration<'_>) {
         let is_due = self.role.leader().is_some_and(|leader| !leader.has_ended) && !self.zab.was_finalized();
         // A standalone server that has taken over may seed an ensemble. Only the operator ends its way back to
         // ZooKeeper.
         let has_begun = || if self.config.is_standalone { self.zab.began_empty() } else { self.zab.has_bootstrapped() };
-        let is_new = is_due && has_begun() && !self.derives_passwords(&iteration.tree);
+        let is_imported = EnsembleOrigin::Import.is_of(self.ensemble_id());
+        let is_new = is_due && (is_imported || has_begun()) && !self.derives_passwords(&iteration.tree);
         if is_new && self.can_propose() {
-            let highest = if self.zab.leads_without_earlier_history() { FORMAT_LEVEL } else { LEVEL_ADMISSIONS };
+            let has_no_past = is_imported || self.zab.leads_without_earlier_history();
+            let highest = if has_no_past { FORMAT_LEVEL } else { LEVEL_ADMISSIONS };
             self.raise_level(iteration, highest.min(self.common_level()));
         }
     }

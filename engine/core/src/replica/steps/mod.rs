@@ -10,6 +10,7 @@ mod failover;
 mod identity;
 mod invitations;
 mod leadership;
+mod own_sync;
 mod passwords;
 mod pending_paths;
 mod proposals;

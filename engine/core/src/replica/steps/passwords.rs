@@ -2,17 +2,18 @@
 //! takeover: that stores no passwords, and derives them from IDs.
 
 use super::Replica;
+use crate::ensemble_origin::EnsembleOrigin;
 use crate::ids::SessionId;
 use crate::replica::state::RequestedPassword;
 use crate::session::Password;
-use crate::takeover::is_successor_id;
 use crate::tree::Tree;
 
 impl Replica {
     /// Returns true if new sessions get ZooKeeper's passwords, because the ensemble comes from a takeover that is not
     /// finalized.
     pub fn derives_passwords(&self, tree: &Tree) -> bool {
-        let took_over = is_successor_id(self.ensemble_id()) || self.config.took_over || self.config.copies;
+        let took_over =
+            EnsembleOrigin::Takeover.is_of(self.ensemble_id()) || self.config.took_over || self.config.copies;
         took_over && !tree.admissions().was_finalized()
     }
 

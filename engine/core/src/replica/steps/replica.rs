@@ -1,5 +1,6 @@
 //! The parts of a replica, and the order in which an iteration works on them.
 
+use super::own_sync::OwnSyncs;
 use super::startup::start;
 use crate::allowances::{Allowances, ExhaustedPath};
 use crate::defect::inject_bug;
@@ -39,6 +40,7 @@ pub struct Replica {
     /// Time of this server's last search for znodes to reap, or of its start.
     pub(super) reaped_at: Option<Instant>,
     pub(super) submitted: Submitted,
+    pub(super) own_syncs: OwnSyncs,
     /// Submitted changes of the members that are applied. Their answers wait for the new voters.
     pub(super) reconfigurations: Vec<Tag>,
     /// Messages of other servers whose requests wait for a zxid.
@@ -90,6 +92,7 @@ impl Replica {
             running_since: BTreeMap::new(),
             reaped_at: None,
             submitted: Submitted::new(Tag::first(config.id, config.seed.rotate_left(17))),
+            own_syncs: OwnSyncs::default(),
             reconfigurations: Vec::new(),
             forwarded: VecDeque::new(),
             backlog: Backlog::new(tail),

@@ -40,11 +40,14 @@ pub(super) fn start(config: &ReplicaConfig, epochs: Epochs, tree: &Tree, tail: &
     };
     // Disconnected clients need the timeout that a new leader gives them, and only a server without a role is read-only.
     let interruption = config.hold_clients.min(config.read_only_after.unwrap_or(config.timing.sync));
+    // Replicated members get their groups with the first membership.
+    let static_members = config.reconfig.as_ref().filter(|_| !config.reconfig_enabled);
+    let configured = config.quorum.clone().and_groups(static_members.and_then(|it| it.members.voter_list()));
     let consensus = ZabConfig {
         id: config.id,
         replicated,
         reconfigurable: config.reconfig.is_some() && config.reconfig_enabled,
-        quorum: voters.map_or_else(|| config.quorum.clone(), Quorum::of),
+        quorum: voters.map_or_else(|| configured.clone(), Quorum::of),
         uses_observer_master: config.uses_observer_master,
         timing: Timing { interruption, ..config.timing },
         last_counter: config.last_counter,
@@ -55,7 +58,10 @@ pub(super) fn start(config: &ReplicaConfig, epochs: Epochs, tree: &Tree, tail: &
         defects: config.defects,
     };
     let mut zab = Zab::new(consensus, epochs, tree.last_zxid(), tail);
-    zab.identify(config.quorum.clone(), config.leave);
+    zab.identify(configured, config.leave);
+    if config.lacks_import {
+        zab.require_import();
+    }
     if config.is_uninitialized {
         zab.require_initialization();
     }

@@ -125,10 +125,14 @@ impl Replica {
         self.zab.leader_change()
     }
 
+    pub fn is_serving(&self) -> bool {
+        self.visible_role() != RoleChange::Looking && !self.turns_clients_away()
+    }
+
     pub fn status(&self, tree: &Tree) -> ReplicaStatus {
         let role = self.visible_role();
         ReplicaStatus {
-            serving: role != RoleChange::Looking && !self.turns_clients_away(),
+            serving: self.is_serving(),
             read_only: self.is_read_only(),
             role,
             source: self.source(),
@@ -138,7 +142,7 @@ impl Replica {
             },
             last_zxid: tree.last_zxid(),
             proposed: self.zab.last(),
-            outstanding: self.submitted.len(),
+            outstanding: self.outstanding(),
             sessions: tree.session_count(),
             local_sessions: self.local.tables().map(SessionTable::len).sum(),
             log_room: self.has_log_space,
@@ -148,12 +152,13 @@ impl Replica {
 
     /// Returns true if all requests of this server's clients are answered, and all logged transactions are applied.
     pub fn is_idle(&self) -> bool {
-        self.submitted.is_empty() && self.backlog.is_empty()
+        self.outstanding() == 0 && self.backlog.is_empty()
     }
 
     /// Returns the time until which the replica needs no tick; `None` while it has work in progress.
     pub fn idle_until(&self) -> Option<crate::ids::Instant> {
-        if self.is_idle() && !self.is_copying() { self.zab.idle_until() } else { None }
+        let is_idle = self.submitted.is_empty() && self.backlog.is_empty() && !self.is_copying();
+        if is_idle { self.zab.idle_until() } else { None }
     }
 
     /// Returns the servers that follow this one, while it leads.

@@ -7,7 +7,7 @@ use crate::zab::Quorum;
 /// The leader's pipeline of one epoch. Its own disk is one voter among others.
 #[derive(Clone, Hash, Debug)]
 pub struct Broadcast {
-    quorum: Quorum,
+    pub(super) quorum: Quorum,
     epoch: Epoch,
     last_counter: u32,
     proposed: Zxid,

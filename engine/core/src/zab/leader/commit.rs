@@ -3,7 +3,7 @@
 use super::{Leading, Phase};
 use crate::defect::inject_bug;
 use crate::ids::{ServerId, Zxid};
-use crate::voters::VoterSets;
+use crate::voters::{ServerSet, VoterSets};
 use crate::zab::{Shared, Status, Voters};
 
 impl Leading {
@@ -31,6 +31,14 @@ impl Leading {
         }
         inject_bug!(shared.defects(), CommitWithoutQuorum => return shared.commit(broadcast.proposed()));
         shared.commit(broadcast.committed());
+    }
+
+    /// See [`Quorum::set_exempt`](crate::zab::Quorum::set_exempt).
+    pub(in crate::zab) fn set_exempt(&mut self, exempt: ServerSet) {
+        self.quorum.set_exempt(exempt);
+        if let Phase::Broadcast(broadcast) = &mut self.phase {
+            broadcast.quorum.set_exempt(exempt);
+        }
     }
 }
 

@@ -39,7 +39,10 @@ pub(super) fn overview(call: &ConsoleRequest<'_>) -> JsonResult {
     let mode = status.as_ref().ok().filter(|status| status.serving).map(|status| status.mode);
     let up = servers_up(local_id, mode, &servers);
     let has_oracle = configured.is_some_and(|ensemble| ensemble.oracle.is_some()) && voters.len() == 2;
-    let headroom = quorum::headroom(&voters, |id| up.contains(&id.0));
+    // Static members need a majority as well as their groups.
+    let majority = if configured.is_some_and(|ensemble| ensemble.reconfig.enabled) { voters } else { (*voters).into() };
+    let headroom_of = |voters| quorum::headroom(&voters, |id| up.contains(&id.0));
+    let headroom = headroom_of(voters).min(headroom_of(majority));
     let quorum = json!({
         "voters": voters.len(),
         "up": voters.iter().filter(|id| up.contains(&id.0)).count(),

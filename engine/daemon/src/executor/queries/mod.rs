@@ -6,6 +6,7 @@ mod block_on;
 mod lane;
 mod reader;
 mod status;
+mod sync;
 
 pub(crate) use lane::Lane;
 pub(crate) use reader::Reader;

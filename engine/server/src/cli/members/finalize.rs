@@ -11,20 +11,10 @@ use ringkeeper_top::sample::Sample;
 
 pub(super) fn finalize(connector: &Connector) -> Result<Report, String> {
     let client: Client = connector.connect_with_diagnosis()?;
+    let is_standalone = |sample: &Sample| sample.is_takeover_pending || sample.role.as_deref() == Some("standalone");
     let committed = match fetch_config(&client) {
-        // A standalone server has no members, but it may have taken over.
-        Err(_) if poll_any_server(connector, |sample| sample.is_takeover_pending) => None,
-        // Earlier releases had nothing to do here, so scripts run the command without permission and expect success.
-        Err(_) if poll_any_server(connector, |sample| sample.role.as_deref() == Some("standalone")) => {
-            match client.finalize_upgrade() {
-                Ok(()) => note_result(connector),
-                Err(error @ Error::Refused { .. }) => {
-                    eprintln!("warning: the format level is unchanged: {}", errors::describe_admin_error(&error))
-                }
-                Err(error) => return Err(errors::describe(&error)),
-            }
-            return Ok(Report::default());
-        }
+        // A standalone server has no members.
+        Err(_) if poll_any_server(connector, is_standalone) => None,
         committed => Some(committed?),
     };
     let survey = || committed.as_ref().map_or_else(Survey::default, |committed| Survey::collect(connector, committed));

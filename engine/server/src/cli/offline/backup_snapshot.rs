@@ -8,6 +8,7 @@ use ringkeeper_host::scratch::{TempDir, private_dir};
 use ringkeeper_offline::Directories;
 use ringkeeper_offline::backup::{self, BackupDir, Target};
 use ringkeeper_offline::source::bootstrap;
+use ringkeeper_offline::unfinished::Unfinished;
 use ringkeeper_txnlog::snapshot::snapshot_zxid;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -25,7 +26,7 @@ pub(super) fn build_snapshot(from: &Path, target: Target, dir: &Path) -> anyhow:
     let mut restored = with_progress("reading:", |step| backup::rebuild(&from, target, step))?;
     print_restore_warnings(&restored);
     let epoch = restored.tree.last_zxid().epoch();
-    bootstrap(&Directories::new(dir, None), &mut restored.tree, epoch)?;
+    bootstrap(Unfinished::begin(&Directories::new(dir, None))?, &mut restored.tree, epoch)?;
     let entries = fs::read_dir(dir).and_then(Iterator::collect::<Result<Vec<_>, _>>);
     let entries = entries.with_context(|| format!("listing {}", dir.display()))?;
     let snapshot = entries.iter().find(|entry| snapshot_zxid(&entry.file_name().to_string_lossy()).is_some());

@@ -23,7 +23,7 @@ pub(super) struct RemoteSource<'a>(pub(super) &'a Address);
 
 impl Source for RemoteSource<'_> {
     fn state(&mut self) -> anyhow::Result<ServerState> {
-        let response = self.0.get("hash")?;
+        let response = self.0.get("hash?sync=true")?;
         // A proxy may allow only the commands that download data.
         let is_denied = (400..500).contains(&response.status);
         // The checkpoint is optional, so a response that is not JSON does not fail the backup.

@@ -70,6 +70,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         anyhow::bail!("{loss}: {SALVAGE_HINT}");
     }
     print_findings(&from.describe_losses(stored.loss.as_ref(), stored.epochs));
+    anyhow::ensure!(!stored.epochs.has_lost_data(), "nothing was exported, because acknowledged writes may be missing");
     anyhow::ensure!(
         stored.tree.last_zxid() != Zxid::ZERO,
         "{}: there are no transactions to export; in an ensemble, try another server",

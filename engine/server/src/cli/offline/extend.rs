@@ -5,7 +5,6 @@ use super::download::RemoteSource;
 use super::history;
 use crate::cli::admin_client::Address;
 use anyhow::Context as _;
-use ringkeeper_core::ids::Zxid;
 use ringkeeper_offline::backup::{BackupDir, BackupTooShort, Source, Target};
 use std::path::Path;
 
@@ -30,7 +29,7 @@ pub(super) fn read_or_extend<T>(
     eprintln!("note: {too_short}: fetching the newer transactions");
     let extended = match history::source(server) {
         Some(mut history) => extend_from(&mut history, from),
-        None => extend_backup(server, from),
+        None => extend_from(&mut RemoteSource(server), from),
     };
     extended.with_context(|| format!("{too_short}, and cannot be extended"))?;
     read_current(target, read)
@@ -42,11 +41,6 @@ pub(super) fn read_current<T>(target: Target, read: impl Fn(Target) -> anyhow::R
     read(target).or_else(|error| if error.is::<BackupTooShort>() { read(Target::Newest) } else { Err(error) })
 }
 
-/// Extends a backup until it has everything that the server has applied, and returns its last zxid.
-pub(super) fn extend_backup(server: &Address, to: &Path) -> anyhow::Result<Zxid> {
-    extend_from(&mut RemoteSource(server), to)
-}
-
-fn extend_from(source: &mut dyn Source, to: &Path) -> anyhow::Result<Zxid> {
-    Ok(keeping_owner(to, true, || take_backup(source, to, None))?.last)
+fn extend_from(source: &mut dyn Source, to: &Path) -> anyhow::Result<()> {
+    keeping_owner(to, true, || take_backup(source, to, None)).map(drop)
 }

@@ -11,8 +11,9 @@ use ringkeeper_core::ids::{Epoch, WallMs, Zxid};
 use ringkeeper_core::jute::clickhouse;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_offline::describe::utc_time;
-use ringkeeper_offline::stop_marker;
+use ringkeeper_offline::unfinished::Unfinished;
 use ringkeeper_offline::zookeeper::{Converted, ZooKeeperDirs};
+use ringkeeper_offline::{Directories, stop_marker};
 use ringkeeper_zookeeper_files::{DigestCheck, Report, advance_to_epoch};
 use serde_json::{Value, json};
 use std::path::PathBuf;
@@ -34,8 +35,10 @@ directories and replicate everything from it.
 Everything is imported: znodes with their complete stat, ACLs, ephemeral znodes with their sessions (which stay alive
 for their timeout after startup), containers, TTL znodes and quotas. Snapshots and logs of ZooKeeper 3.4 to 3.10 are
 supported, including compressed ones, and every checksum is verified. An incomplete transaction at the end of a log
-is skipped, as in ZooKeeper; a gap or corruption in the needed logs is an error. A znode whose ACL is missing is closed
-to all but the super user. Read the warnings at the end of the output. ZooKeeper's directory is not modified.
+is skipped, as in ZooKeeper; a gap or corruption in the needed logs is an error. So are missing transactions or
+parents, unless `--through` accepts that. A znode whose ACL is missing is closed to all but the super user. Read the
+warnings at the end of the output. ZooKeeper's directory is not modified. After a failure, a server on the new directory
+begins no empty tree: repeat the command, or let it follow another server's import.
 See docs/guides/migration.md for the full procedure.
 Exit status: 0 imported, 1 failed, 2 invalid command line.";
 
@@ -53,7 +56,7 @@ pub(in crate::cli) struct Arguments {
     zookeeper_log_dir: Option<PathBuf>,
     #[arg(long, value_name = "DIR", help = TARGET_LOG_HELP)]
     log_dir: Option<PathBuf>,
-    /// Ignore the transactions after this one
+    /// Ignore the transactions after this one, and accept that data is missing
     #[arg(long, value_name = "ZXID", value_parser = parse_zxid)]
     through: Option<u64>,
     #[arg(long, help = JSON_HELP)]
@@ -61,20 +64,33 @@ pub(in crate::cli) struct Arguments {
 }
 
 pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
+    let to = locate::ringkeeper_dirs(&arguments.data_dir, arguments.log_dir.as_deref())?;
+    target::fill(&to, |unfinished| import(arguments, &to, unfinished))
+}
+
+fn import(arguments: &Arguments, to: &Directories, unfinished: Unfinished) -> anyhow::Result<ExitCode> {
     let from = locate::zookeeper_dirs(&arguments.zookeeper_dir, arguments.zookeeper_log_dir.as_deref())?;
     let from = ZooKeeperDirs::find(&from.data, from.separate_log())?;
-    let to = locate::ringkeeper_dirs(&arguments.data_dir, arguments.log_dir.as_deref())?;
-    to.must_be_empty()?;
     let through = arguments.through.map(Zxid);
 
     let mut progress = Progress::new("reading znodes and transactions:");
-    let Converted { mut tree, report, repairs, findings } =
-        from.convert(through.map(Zxid::wire), &mut || progress.step())?;
+    let converted = from.convert(through.map(Zxid::wire), &mut || progress.step())?;
+    let unaccepted_loss = converted.zxid_to_accept_loss().filter(|_| through.is_none());
+    let Converted { mut tree, report, repairs, findings } = converted;
     let last_zxid = tree.last_zxid();
     if last_zxid == Zxid::ZERO {
         drop(progress);
         print_findings(&findings);
         anyhow::bail!("{}: there are no transactions to import", from.describe());
+    }
+    if let Some(accepting) = unaccepted_loss {
+        drop(progress);
+        print_findings(&findings);
+        anyhow::bail!(
+            "{}: data is missing, so nothing was imported: copy the files again, or import from another server. To \
+             accept the loss, add --through {accepting}",
+            from.describe()
+        );
     }
     let lockout = Lockout::scan(&tree);
     let mut warnings: Vec<String> = lockout.warning().into_iter().chain(shadowed_znodes_warning(&tree)).collect();
@@ -94,7 +110,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         advance_to_epoch(&mut tree, current_epoch);
     }
     drop(progress);
-    target::bootstrap(&to, &mut tree, accepted_epoch.max(current_epoch).max(last_zxid.epoch()))?;
+    target::bootstrap(unfinished, &mut tree, accepted_epoch.max(current_epoch).max(last_zxid.epoch()))?;
 
     let source = json!({
         "imported": from.describe(),

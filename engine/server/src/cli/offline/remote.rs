@@ -1,10 +1,10 @@
 //! `ringkeeper restore --server`: replaces the state of a running ensemble, through its admin server.
 
 use super::backup_snapshot::{Snapshot, build_snapshot, create_scratch_dir};
-use super::download::MIB;
+use super::download::{MIB, receive};
 use super::extend::read_or_extend;
 use super::output::print_result;
-use super::plan::{Difference, Plan, needs_confirmation, print_and_confirm};
+use super::plan::{Difference, Origin, Plan, can_ask, print_and_confirm};
 use super::restore::Arguments;
 use super::safety_copy;
 use super::target::remove_stop_marker;
@@ -14,7 +14,7 @@ use anyhow::Context as _;
 use ringkeeper_core::ids::{WallMs, Zxid};
 use ringkeeper_core::tree::Tree;
 use ringkeeper_offline::Directories;
-use ringkeeper_offline::backup::Target;
+use ringkeeper_offline::backup::{BackupDir, Target};
 use ringkeeper_offline::source::{read_snapshot, write_snapshot};
 use serde_json::{Value, json};
 use std::fs::File;
@@ -49,7 +49,7 @@ pub(super) fn restore(server: &Address, arguments: &Arguments, target: Target) -
         unmarked = create_scratch_dir("ringkeeper-restore")?;
         snapshot.path = write_snapshot(&Directories::new(unmarked.path(), None), &mut restored, WallMs(0))?;
     }
-    save_state_and_confirm(server, restored, snapshot.written_at, from, arguments)?;
+    save_state_and_confirm(server, restored, &snapshot, from, arguments)?;
     let response = upload(server, &snapshot)?;
     print_result([json!({"restored": from.display().to_string()}), response], arguments.json)
 }
@@ -84,11 +84,20 @@ fn upload(server: &Address, snapshot: &Snapshot) -> anyhow::Result<Value> {
 fn save_state_and_confirm(
     server: &Address,
     restored: Tree,
-    written_at: Option<WallMs>,
+    snapshot: &Snapshot,
     from: &Path,
     arguments: &Arguments,
 ) -> anyhow::Result<()> {
-    let mut plan = Plan { zxid: restored.last_zxid(), written_at, newest: None, undone: None };
+    let source = from.is_dir().then(|| BackupDir::open(from)).transpose()?.map(|backup| backup.ensemble);
+    let origin = Origin::find(server, source);
+    let mut plan =
+        Plan { zxid: restored.last_zxid(), written_at: snapshot.written_at, origin, newest: None, undone: None };
+    if !arguments.yes && !can_ask() {
+        let current = read_current_state(server, snapshot)
+            .inspect_err(|error| eprintln!("note: the plan omits the changes: {error:#}"));
+        plan.newest = current.ok().map(|current| (current.last_zxid(), Difference::between(&current, &restored)));
+        return print_and_confirm(&plan, false);
+    }
     if arguments.no_safety_copy {
         eprintln!("warning: the current state is not saved, so the changes cannot be listed");
         return print_and_confirm(&plan, arguments.yes);
@@ -103,7 +112,7 @@ fn save_state_and_confirm(
         copy.display()
     );
     print_and_confirm(&plan, arguments.yes)?;
-    if needs_confirmation(arguments.yes) {
+    if !arguments.yes {
         // Clients have kept writing for as long as the prompt was open.
         match safety_copy::save_newer(server, from, current) {
             Ok(None) => {}
@@ -116,4 +125,18 @@ fn save_state_and_confirm(
         }
     }
     Ok(())
+}
+
+/// Gets the state for a plan that will not be carried out, from the server's transactions after the snapshot if it can:
+/// they have no rate limit. The server's allowance of safety copies is left for the restore and its undo.
+fn read_current_state(server: &Address, snapshot: &Snapshot) -> anyhow::Result<Tree> {
+    let mut tree = read_snapshot(&snapshot.path, &mut || ())?;
+    if safety_copy::catch_up(server, &mut tree).is_ok() {
+        return Ok(tree);
+    }
+    drop(tree);
+    let scratch = create_scratch_dir("ringkeeper-plan")?;
+    let path = scratch.path().join("snapshot");
+    receive(&mut server.get("snapshot")?.error_for_status()?, &mut File::create(&path)?)?;
+    read_snapshot(&path, &mut || ())
 }

@@ -5,24 +5,27 @@ use super::history;
 use super::inspect_backup::{list, list_changes, list_server, verify, warn_of_corrupt_files};
 use super::locate;
 use super::output::{print_result, written_directories};
-use super::plan::{Difference, Plan, print_and_confirm};
+use super::plan::{Difference, Origin, Plan, can_ask, print_and_confirm};
 use super::remote;
 use super::salvage::salvage;
 use super::server_flags::Remote;
 use super::subtree;
 use super::subtree_source::{open_log, open_server_history};
-use super::target::bootstrap;
+use super::target::{bootstrap, fill};
 use super::time::{self, ParsedTime};
 use super::tree::tree_summary;
 use crate::cli::progress::with_progress;
 use clap::{ArgGroup, Args};
 use ringkeeper_core::ids::Zxid;
+use ringkeeper_core::tree::Tree;
 use ringkeeper_offline::Directories;
 use ringkeeper_offline::backup::{self, BackupDir, LogSource, Restored, Target};
 use ringkeeper_offline::describe::utc_time;
 use ringkeeper_offline::source::{epoch_after_restore, read_snapshot};
 use ringkeeper_offline::subtree_file::is_subtree_file;
+use ringkeeper_offline::unfinished::Unfinished;
 use serde_json::json;
+use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -53,8 +56,9 @@ Examples:
     ringkeeper restore --server zk1:8080 --from /etc/ringkeeper/zoo.cfg --to-time 2026-11-26T12:00:00Z --path /app
 
 Before it changes anything, the command prints a plan to standard error: the target state, the transactions that are
-undone, and the znodes and sessions that are removed or recreated. At a terminal it asks for confirmation. The
-current state of a running ensemble is saved next to the `--from` path, so that you can undo a mistake.
+undone, and the znodes and sessions that are removed or recreated. At a terminal it asks for confirmation. Without
+one, a running ensemble is changed only with `--yes`. Its current state is saved next to the `--from` path, so that
+you can undo a mistake.
 
 `--to-time` chooses the point that agrees with the most transaction timestamps, so one wrong clock does not mislead
 it. For a time or zxid after the end of the backup, the newer transactions are fetched from the server; a restore into
@@ -119,22 +123,23 @@ pub(in crate::cli) struct Arguments {
     /// Only check every checksum, replay all transactions, and compare the digests
     #[arg(long, conflicts_with_all = ["data-dir", "server", "list", "to_zxid", "to_time"])]
     verify: bool,
-    /// Do not ask for confirmation (the prompt appears only at a terminal)
+    /// Do not ask for confirmation; without a terminal, `--server` requires it
     #[arg(long)]
     pub(super) yes: bool,
     #[arg(long, help = JSON_HELP)]
     pub(super) json: bool,
 }
 
-/// Returns the directories to restore into, which must be empty.
-fn find_empty_destination(arguments: &Arguments) -> anyhow::Result<Directories> {
-    let to =
-        locate::ringkeeper_dirs(arguments.data_dir.as_ref().expect("clap requires it"), arguments.log_dir.as_deref())?;
-    to.must_be_empty()?;
-    Ok(to)
+pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
+    let Some(data_dir) = arguments.data_dir.as_ref().filter(|_| !arguments.list) else {
+        return choose(arguments, None);
+    };
+    fill(&locate::ringkeeper_dirs(data_dir, arguments.log_dir.as_deref())?, |to| choose(arguments, Some(to)))
 }
 
-pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
+/// `to` has the directories to restore into, if the command line names them.
+fn choose(arguments: &Arguments, to: Option<Unfinished>) -> anyhow::Result<ExitCode> {
+    let to = || to.expect("clap requires it");
     let source = arguments.from.as_ref().or(arguments.backup.as_ref());
     if arguments.list && source.is_none() {
         let server = arguments.remote.address()?.expect("clap requires a source or a server");
@@ -179,7 +184,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     // A source that is not a backup may be a corrupt data directory, of which only the newest state can be restored.
     let may_salvage = !needs_history && !arguments.verify && !BackupDir::is_backup(from);
     if may_salvage && locate::is_configuration(from) {
-        return salvage(&locate::ringkeeper_dirs(from, from_log)?, &find_empty_destination(arguments)?, json);
+        return salvage(&locate::ringkeeper_dirs(from, from_log)?, to(), json);
     }
     anyhow::ensure!(!locate::is_configuration(from), "{} is a configuration: pass a backup directory", from.display());
     if from.is_file() {
@@ -188,11 +193,15 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
             "{} is a single snapshot: --list, --to-zxid and --to-time require a backup directory",
             from.display()
         );
-        return restore_snapshot(from, arguments);
+        let tree = with_progress("reading:", |step| read_snapshot(from, step))?;
+        if arguments.verify {
+            return print_result([json!({"verified": from.display().to_string()}), tree_summary(&tree)], json);
+        }
+        return restore_snapshot(from, tree, to(), json);
     }
     // Anything but a data directory is opened as a backup below, which reports the error.
     if may_salvage && Directories::new(from, None).must_exist().is_ok() {
-        return salvage(&Directories::new(from, from_log), &find_empty_destination(arguments)?, json);
+        return salvage(&Directories::new(from, from_log), to(), json);
     }
     let from = BackupDir::open(from)?;
     if arguments.list {
@@ -201,17 +210,24 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     if arguments.verify {
         return verify(&from, json);
     }
-    restore_backup(&from, target, arguments)
+    restore_backup(&from, target, to(), arguments)
 }
 
-fn restore_backup(from: &BackupDir, target: Target, arguments: &Arguments) -> anyhow::Result<ExitCode> {
-    let to = find_empty_destination(arguments)?;
+fn restore_backup(
+    from: &BackupDir,
+    target: Target,
+    unfinished: Unfinished,
+    arguments: &Arguments,
+) -> anyhow::Result<ExitCode> {
+    let to = unfinished.directories().clone();
     let mut restored = with_progress("reading:", |step| backup::rebuild(from, target, step))?;
     print_restore_warnings(&restored);
     if target != Target::Newest {
-        print_and_confirm(&build_plan(from, &restored), arguments.yes)?;
+        // Nothing is overwritten, so a script needs no `--yes`.
+        let is_watched = can_ask() && std::io::stderr().is_terminal();
+        print_and_confirm(&build_plan(from, &restored), arguments.yes || !is_watched)?;
     }
-    bootstrap(&to, &mut restored.tree, epoch_after_restore(restored.reached.epoch()))?;
+    bootstrap(unfinished, &mut restored.tree, epoch_after_restore(restored.reached.epoch()))?;
     let summary = json!({
         "restored": from.path.display().to_string(),
         "into": to.data.display().to_string(),
@@ -221,18 +237,12 @@ fn restore_backup(from: &BackupDir, target: Target, arguments: &Arguments) -> an
     print_result([summary, written_directories(to.each()), tree_summary(&restored.tree)], arguments.json)
 }
 
-/// Restores or verifies a single snapshot, as `backup --to` writes it.
-fn restore_snapshot(from: &Path, arguments: &Arguments) -> anyhow::Result<ExitCode> {
-    let read = || with_progress("reading:", |step| read_snapshot(from, step));
-    if arguments.verify {
-        return print_result([json!({"verified": from.display().to_string()}), tree_summary(&read()?)], arguments.json);
-    }
-    let to = find_empty_destination(arguments)?;
-    let mut tree = read()?;
-    let epoch = epoch_after_restore(tree.last_zxid().epoch());
-    bootstrap(&to, &mut tree, epoch)?;
+/// Restores the tree of a single snapshot, as `backup --to` writes it.
+fn restore_snapshot(from: &Path, mut tree: Tree, unfinished: Unfinished, json: bool) -> anyhow::Result<ExitCode> {
+    let (to, epoch) = (unfinished.directories().clone(), epoch_after_restore(tree.last_zxid().epoch()));
+    bootstrap(unfinished, &mut tree, epoch)?;
     let summary = json!({"restored": from.display().to_string(), "into": to.data.display().to_string()});
-    print_result([summary, written_directories(to.each()), tree_summary(&tree)], arguments.json)
+    print_result([summary, written_directories(to.each()), tree_summary(&tree)], json)
 }
 
 /// Returns the state to restore. Prints a note if the time zone had to be assumed.
@@ -268,6 +278,7 @@ fn build_plan(from: &BackupDir, restored: &Restored) -> Plan {
     Plan {
         zxid: restored.tree.last_zxid(),
         written_at: restored.wall,
+        origin: Origin::Own,
         undone: undone.ok().flatten(),
         newest: newest.map(|newest| (newest.tree.last_zxid(), Difference::between(&newest.tree, &restored.tree))),
     }

@@ -2,16 +2,15 @@
 //!
 //! The ensemble stays available during a restore, so no copy has the writes that arrive during the upload.
 
-use super::backup_snapshot::{build_snapshot, create_scratch_dir};
+use super::backup_snapshot::create_scratch_dir;
 use super::download::{RemoteSource, TOO_MANY_REQUESTS, receive};
-use super::extend::extend_backup;
 use super::snapshot_file::save_snapshot;
 use crate::cli::admin_client::Address;
 use anyhow::Context as _;
 use ringkeeper_core::ids::{WallMs, Zxid};
 use ringkeeper_core::tree::{Applied, Tree};
 use ringkeeper_offline::Directories;
-use ringkeeper_offline::backup::{Reach, ServerState, Source as _, Target};
+use ringkeeper_offline::backup::{self, BackupDir, Reach, ServerState, Source as _, Target};
 use ringkeeper_offline::files::directory_of;
 use ringkeeper_offline::source::write_snapshot;
 use std::fs::File;
@@ -21,17 +20,16 @@ use std::path::{Path, PathBuf};
 const SCRATCH_PREFIX: &str = "ringkeeper-present";
 
 /// Saves the current state, and returns its file. If the snapshot download is rate-limited and `from` is a backup, it
-/// extends that backup and builds the file from it.
+/// builds the file from that backup and the server's later transactions. The backup must stay as it is: a repeated restore
+/// of its newest state would otherwise restore the state that was to be undone.
 pub(super) fn save(server: &Address, from: &Path) -> anyhow::Result<PathBuf> {
     let directories = RemoteSource(server).directories();
     let response = server.get("snapshot?before_restore=true")?;
     // Declined plans use up the rate limit, and so do backups on a server of 0.5.0. Transaction downloads have none.
     if response.status == TOO_MANY_REQUESTS && from.is_dir() {
-        let copy = safety_copy_path(from, extend_backup(server, from)?);
-        let scratch = create_scratch_dir(SCRATCH_PREFIX)?;
-        let snapshot = build_snapshot(from, Target::Newest, scratch.path())?;
-        copy_snapshot(&snapshot.path, &copy, directories.as_ref())?;
-        return Ok(copy);
+        let mut tree = backup::rebuild(&BackupDir::open(from)?, Target::Newest, &mut || ())?.tree;
+        let written_at = catch_up(server, &mut tree).context("the server sends no more snapshots for now")?;
+        return save_tree(server, from, tree, written_at.unwrap_or(WallMs(0)));
     }
     let mut response = response.error_for_status()?;
     let copy = safety_copy_path(from, response.last_zxid()?);
@@ -42,21 +40,28 @@ pub(super) fn save(server: &Address, from: &Path) -> anyhow::Result<PathBuf> {
 /// Saves a second copy if the server has transactions after `saved`, the tree of the first. It is built from those
 /// transactions, because the rate limit would reject another snapshot download.
 pub(super) fn save_newer(server: &Address, from: &Path, mut saved: Tree) -> anyhow::Result<Option<PathBuf>> {
-    let Some(written_at) = catch_up(server, &mut saved)? else { return Ok(None) };
+    catch_up(server, &mut saved)?.map(|written_at| save_tree(server, from, saved, written_at)).transpose()
+}
+
+fn save_tree(server: &Address, from: &Path, mut tree: Tree, written_at: WallMs) -> anyhow::Result<PathBuf> {
     let scratch = create_scratch_dir(SCRATCH_PREFIX)?;
-    let snapshot = write_snapshot(&Directories::new(scratch.path(), None), &mut saved, written_at)?;
-    let copy = safety_copy_path(from, saved.last_zxid());
+    let snapshot = write_snapshot(&Directories::new(scratch.path(), None), &mut tree, written_at)?;
+    let copy = safety_copy_path(from, tree.last_zxid());
     copy_snapshot(&snapshot, &copy, RemoteSource(server).directories().as_ref())?;
-    Ok(Some(copy))
+    Ok(copy)
 }
 
 /// Applies the server's newer transactions to the tree. Returns the time of the last one; `None` if there are none.
-fn catch_up(server: &Address, tree: &mut Tree) -> anyhow::Result<Option<WallMs>> {
+///
+/// # Errors
+/// The server's log does not reach back to the tree, or the result is not the server's state.
+pub(super) fn catch_up(server: &Address, tree: &mut Tree) -> anyhow::Result<Option<WallMs>> {
     let mut source = RemoteSource(server);
     let ServerState::Serving(Some(newest)) = source.state()? else {
         anyhow::bail!("the server does not report its last transaction");
     };
-    let mut written_at = None;
+    let is_newest = |tree: &Tree| (tree.last_zxid(), tree.digest()) == (newest.zxid, newest.digest);
+    let (mut written_at, mut has_matched) = (None, is_newest(tree));
     let mut applied = Applied::default();
     // A server that is short of disk space sends only some of the transactions at a time.
     while tree.last_zxid() < newest.zxid {
@@ -65,12 +70,14 @@ fn catch_up(server: &Address, tree: &mut Tree) -> anyhow::Result<Option<WallMs>>
         let fetched = source.transactions(after, &mut |frame| {
             result = tree.apply(frame, &mut applied).with_context(|| format!("transaction {}", frame.zxid()));
             written_at = Some(frame.wall());
+            has_matched |= is_newest(tree);
             result.is_ok()
         })?;
         result?;
         let has_advanced = fetched.reach == Reach::Continues && tree.last_zxid() > after;
         anyhow::ensure!(has_advanced, "the server cannot send the transactions after {after}");
     }
+    anyhow::ensure!(has_matched, "the server has another history");
     Ok(written_at)
 }
 

@@ -8,11 +8,13 @@ use anyhow::Context as _;
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_offline::Directories;
 use ringkeeper_offline::source::{self, Stored, epoch_after_restore};
+use ringkeeper_offline::unfinished::Unfinished;
 use serde_json::json;
 use std::process::ExitCode;
 
 /// Recovers the last intact state from the directories of a server that does not start.
-pub(super) fn salvage(from: &Directories, to: &Directories, json: bool) -> anyhow::Result<ExitCode> {
+pub(super) fn salvage(from: &Directories, unfinished: Unfinished, json: bool) -> anyhow::Result<ExitCode> {
+    let to = unfinished.directories().clone();
     let data = from.data.display().to_string();
     anyhow::ensure!(!from.in_use(), "a server is running on {data}: back it up with `ringkeeper backup` instead");
     if !from.has_log() {
@@ -33,7 +35,7 @@ pub(super) fn salvage(from: &Directories, to: &Directories, json: bool) -> anyho
     anyhow::ensure!(tree.last_zxid() != Zxid::ZERO, "{data}: no transaction could be recovered");
     drop(progress);
     let epoch = epoch_after_restore(tree.last_zxid().epoch().max(epochs.accepted));
-    bootstrap(to, &mut tree, epoch)?;
+    bootstrap(unfinished, &mut tree, epoch)?;
     if let Some(end) = uncommitted {
         eprintln!("warning: {}", end.describe_included());
     }

@@ -3,7 +3,7 @@
 use super::extend::{read_current, read_or_extend};
 use super::history;
 use super::output::{display_absolute, print_result};
-use super::plan::{needs_confirmation, print_and_confirm};
+use super::plan::{Origin, print_and_confirm};
 use super::restore::Arguments;
 use super::subtree_plan::{describe, name_paths};
 use super::subtree_source::{self, SourceState};
@@ -103,6 +103,7 @@ fn confirm(
     path: &str,
     skips_prompt: bool,
 ) -> anyhow::Result<Current> {
+    let origin = Origin::find(server, source.ensemble);
     let mut confirmed: Option<Subtree> = None;
     loop {
         let current = fetch(server, &command(path), path).context(UNCHANGED)?;
@@ -136,8 +137,8 @@ fn confirm(
         }
         let skips_prompt = skips_prompt || plan.change_count() == 0;
         let newer = find_newer(server, &plan, source, &current, path).context(UNCHANGED)?;
-        print_and_confirm(&describe(&plan, source, &newer, path), skips_prompt)?;
-        if !needs_confirmation(skips_prompt) {
+        print_and_confirm(&describe(&plan, source, origin, &newer, path), skips_prompt)?;
+        if skips_prompt {
             return Ok(current);
         }
         confirmed = Some(current.subtree);

@@ -1,5 +1,6 @@
 //! The text of the plan that `ringkeeper restore --path` shows before it changes anything.
 
+use super::plan::Origin;
 use super::subtree_source::SourceState;
 use ringkeeper_core::subtree::{Counts, DeleteRun, Plan};
 use ringkeeper_offline::describe::utc_time;
@@ -15,11 +16,11 @@ pub(super) fn name_paths(paths: &[&str]) -> String {
 }
 
 /// `newer` has the reverted znodes that were created after the restore point.
-pub(super) fn describe(plan: &Plan<'_>, source: &SourceState, newer: &[&str], path: &str) -> String {
+pub(super) fn describe(plan: &Plan<'_>, source: &SourceState, origin: Origin, newer: &[&str], path: &str) -> String {
     let Counts { recreated, reverted, unchanged, kept, ephemeral, acls } = plan.counts;
     let time = source.written_at.map(|at| format!(" of {}", utc_time(at))).unwrap_or_default();
     let mut text = format!(
-        "plan: restore {path} to its state after transaction {}{time}\n\
+        "plan: restore {path} to its state after transaction {}{time}{origin}\n\
          plan: znodes: {recreated} recreated, {reverted} reverted, {unchanged} unchanged, {kept} newer ones kept, \
          {ephemeral} ephemeral ones not restored\n\
          plan: no session and no other path is changed",

@@ -17,6 +17,8 @@ use std::path::Path;
 
 pub(super) struct SourceState {
     pub(super) subtree: Subtree,
+    /// ID of the source's ensemble, if it records one.
+    pub(super) ensemble: Option<u64>,
     pub(super) zxid: Zxid,
     /// Time of that transaction, if known.
     pub(super) written_at: Option<WallMs>,
@@ -61,13 +63,19 @@ pub(super) fn read(from: &Path, from_log: Option<&Path>, target: Target, path: &
         Some(LogSource::ZooKeeper(_)) => (true, true),
         Some(LogSource::Backup(_)) | None => (false, false),
     };
+    let ensemble = match &log {
+        Some(LogSource::Backup(backup)) => Some(backup.ensemble),
+        // A server whose files are damaged may still have the wanted state.
+        Some(LogSource::Server(history)) => backup::stored_snapshots(&history.dirs).ok().map(|(ensemble, _)| ensemble),
+        Some(LogSource::ZooKeeper(_)) | None => None,
+    };
     let mut history = History::new(&subtree, zxid);
     let history_error = log.filter(|_| target != Target::Newest).and_then(|log| {
         let read = with_progress("reading:", |step| log.read_history(&subtree, (zxid, written_at), &mut history, step));
         read.err().map(|error| format!("{error:#}"))
     });
     let is_newest = is_live && target == Target::Newest;
-    Ok(SourceState { subtree, zxid, written_at, is_server_data, history, history_error, is_newest })
+    Ok(SourceState { subtree, ensemble, zxid, written_at, is_server_data, history, history_error, is_newest })
 }
 
 fn read_file(from: &Path, path: &str) -> anyhow::Result<Tree> {
@@ -105,10 +113,15 @@ fn rebuild(log: &LogSource, target: Target, path: &str) -> anyhow::Result<(Tree,
             let converted =
                 with_progress("reading:", |step| dirs.convert(backup::zookeeper_zxid(dirs, target)?, step))?;
             print_findings(&converted.findings);
-            let found = converted.tree.last_zxid();
+            let (found, accepting) = (converted.tree.last_zxid(), converted.zxid_to_accept_loss());
+            if let (Some(accepting), Target::Newest) = (accepting, target) {
+                anyhow::bail!(
+                    "data is missing: use another server's files, or accept the loss with --to-zxid {accepting}"
+                );
+            }
             if let Target::Zxid(wanted) = target {
                 anyhow::ensure!(
-                    wanted == found,
+                    wanted == found || Some(wanted) == accepting,
                     "ZooKeeper's files have no transaction {wanted}; the one before it is {found}"
                 );
             }

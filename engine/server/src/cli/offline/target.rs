@@ -4,20 +4,27 @@ use super::output::display_absolute;
 use ringkeeper_core::ids::Epoch;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_offline::directories::IGNORED_NAMES;
+use ringkeeper_offline::unfinished::Unfinished;
 use ringkeeper_offline::{Directories, ownership, source, stop_marker};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-/// Writes the directories of a Ringkeeper server, without a stop marker: see [`source::bootstrap`]. They have the
-/// lowest format level, which the operator should not first notice during an incident.
-pub(super) fn bootstrap(to: &Directories, tree: &mut Tree, epoch: Epoch) -> anyhow::Result<()> {
+/// Runs a command that fills the empty directories of a Ringkeeper server. They are marked as unfinished before it reads
+/// its source, so that no server begins an empty tree there after a failure.
+pub(super) fn fill<T>(to: &Directories, run: impl FnOnce(Unfinished) -> anyhow::Result<T>) -> anyhow::Result<T> {
+    to.must_be_empty()?;
+    write(to, "ringkeeper", || {
+        let unfinished = Unfinished::begin(to)?;
+        // The owner must be able to repeat the command after a signal has ended this one.
+        give_new_files_to_owner(to);
+        run(unfinished)
+    })
+}
+
+/// Completes the directories with this state, without a stop marker: see [`source::bootstrap`].
+pub(super) fn bootstrap(to: Unfinished, tree: &mut Tree, epoch: Epoch) -> anyhow::Result<()> {
     remove_stop_marker(tree)?;
-    write(to, "ringkeeper", || source::bootstrap(to, tree, epoch))?;
-    eprintln!(
-        "note: when the servers are running, run `ringkeeper members finalize` as the super user. `restore --path` \
-         needs that step, which rules out a downgrade to a release before 0.4.0"
-    );
-    Ok(())
+    source::bootstrap(to, tree, epoch)
 }
 
 /// As [`stop_marker::remove`], and warns if there was one.
@@ -39,9 +46,7 @@ pub(super) fn write<T>(
     let has_new_directory = to.each().any(|dir| !dir.exists());
     let result = fill();
     // Change the owner even after a failure, so that the directory's owner can run the command again.
-    for dir in to.each().filter(|dir| dir.exists()) {
-        give_to_owner(dir, &|name| !IGNORED_NAMES.contains(&name) && !to.has_dir_within(&dir.join(name)));
-    }
+    give_new_files_to_owner(to);
     let owner = to.each().find_map(non_root_owner);
     let root_owned: Vec<String> = to.each().filter(|dir| non_root_owner(dir).is_none()).map(shell_quote).collect();
     // If all directories existed and belonged to root, the server probably runs as root and needs no hint.
@@ -53,6 +58,12 @@ pub(super) fn write<T>(
         );
     }
     result
+}
+
+fn give_new_files_to_owner(to: &Directories) {
+    for dir in to.each().filter(|dir| dir.exists()) {
+        give_to_owner(dir, &|name| !IGNORED_NAMES.contains(&name) && !to.has_dir_within(&dir.join(name)));
+    }
 }
 
 /// As [`ownership::give_to_owner`], but a failure only warns: the data is complete, and NFS or a container may forbid

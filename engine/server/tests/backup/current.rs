@@ -1,0 +1,96 @@
+//! A backup that succeeds has every write that was acknowledged before it began, whichever server it is taken from.
+
+use super::dumped;
+use crate::support::client::Client;
+use crate::support::ensemble::{Ensemble, Plan};
+use crate::support::network::Network;
+use crate::support::program::{json_object, ringkeeper};
+use crate::support::server::{ADMIN, SUPER, Server, Target};
+use crate::support::{env_number, skipped};
+use std::thread;
+use std::time::Duration;
+
+/// Backs a server up in each way at once, and returns the last zxid of each backup.
+fn back_up(server: &Server, name: &str) -> [u64; 3] {
+    let (data, admin, to) =
+        (server.data_dir(), format!("{}:{}", server.addr().ip(), server.admin().port()), server.dir().join(name));
+    thread::scope(|scope| {
+        [
+            scope.spawn(|| json_object(&[&"backup", &data, &to.with_extension("local")])["reaches_zxid"].take()),
+            scope.spawn(|| json_object(&[&"backup", &"--server", &admin, &"--into", &to])["reaches_zxid"].take()),
+            scope.spawn(|| {
+                json_object(&[&"backup", &"--server", &admin, &"--to", &to.with_extension("snap")])["zxid"].take()
+            }),
+        ]
+        .map(|run| u64::from_str_radix(&run.join().unwrap().as_str().unwrap()[2..], 16).unwrap())
+    })
+}
+
+const SETTINGS: [(&str, &str); 3] = [ADMIN, SUPER, ("admin.rateLimiterIntervalInMS", "0")];
+
+/// `RINGKEEPER_BACKUP_ROUNDS` sets the number of backups of each server.
+#[test]
+fn each_role_has_the_write_just_before() {
+    let ensemble = Ensemble::of(&Plan { observers: 1, settings: &SETTINGS, ..Plan::default() });
+    let standalone = Server::start(Target::Ringkeeper, &SETTINGS);
+    let leader = &ensemble[ensemble.leader()];
+    for (server, writes_to) in ensemble.iter().map(|server| (server, leader)).chain([(&standalone, &standalone)]) {
+        let mut client = Client::connect(writes_to.addr());
+        for _ in 0..env_number("RINGKEEPER_BACKUP_ROUNDS", 2) {
+            let written = client.set("/", b"", -1).unwrap().mzxid.cast_unsigned();
+            let reached = back_up(server, "backup");
+            assert!(reached.iter().all(|zxid| *zxid >= written), "{written:x}: {reached:x?}");
+        }
+    }
+}
+
+#[test]
+fn a_follower_waits_for_the_writes_that_it_has_not_received() {
+    let network = match Network::new(3) {
+        Ok(network) => network,
+        Err(reason) => return skipped("a_follower_waits_for_the_writes_that_it_has_not_received", &reason),
+    };
+    // Each server is alone in its network namespace.
+    let settings = [&SETTINGS[..], &[("admin.serverAddress", "0.0.0.0")]].concat();
+    let ensemble = Ensemble::of(&Plan { settings: &settings, network: Some(&network), ..Plan::default() });
+    let (leader, follower) = (ensemble.leader(), (ensemble.leader() + 1) % 3);
+    let mut client = Client::connect(ensemble[leader].addr());
+    network.lose_packets(leader, follower);
+    let written = client.set("/", b"", -1).unwrap().mzxid.cast_unsigned();
+    let reached = thread::scope(|scope| {
+        scope.spawn(|| {
+            // Long enough for a backup that does not wait to finish.
+            thread::sleep(Duration::from_millis(1_200));
+            network.deliver_packets(leader, follower);
+        });
+        back_up(&ensemble[follower], "backup")
+    });
+    assert!(reached.iter().all(|zxid| *zxid >= written), "{written:x}: {reached:x?}");
+}
+
+#[test]
+fn a_server_that_has_not_written_its_first_heartbeat_is_not_taken_for_current() {
+    let mut ensemble = Ensemble::of(&Plan::default());
+    ensemble[0].stop();
+    let written = Client::connect(ensemble[ensemble.leader_without(0)].addr()).set("/", b"", -1).unwrap().mzxid;
+    let data = ensemble[0].data_dir();
+    // This is how a starting server holds the file.
+    let lock = std::fs::File::create(data.join("lock")).unwrap();
+    lock.lock().unwrap();
+    let output = ringkeeper(&[&"backup", &data, &data.with_extension("backup")]);
+    assert!(output.status == Some(1) && output.err.contains("is starting"), "{written:x}: {output:?}");
+}
+
+/// The timer runs the new command between a package's installation and the server's restart.
+#[test]
+fn a_server_of_the_last_release_is_backed_up_with_its_last_write() {
+    let Some(old) = crate::ensemble::upgrade::old_program() else { return };
+    let mut server = Server::prepare(Target::Ringkeeper, &SETTINGS);
+    server.program = old;
+    server.restart();
+    let written = Client::connect(server.addr()).set("/", b"last", -1).unwrap().mzxid.cast_unsigned();
+    assert!(back_up(&server, "backup").iter().all(|zxid| *zxid >= written));
+    let restored = server.dir().join("restored");
+    assert_eq!(ringkeeper(&[&"restore", &server.dir().join("backup.local"), &restored]).status, Some(0));
+    assert!(dumped(&restored).contains("last"));
+}
