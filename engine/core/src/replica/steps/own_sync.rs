@@ -10,21 +10,6 @@ use crate::replica::state::RequestKind;
 /// Stands in for the connection. No client has it, so it must get no answer.
 pub(super) const OWN_CONN: ConnId = ConnId { frontend: 0, slot: u32::MAX, generation: 0 };
 
-/// The syncs are numbered from 1. At most one is in flight.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct OwnSyncs {
-    /// Tag of the last one that has begun.
-    tag: Option<Tag>,
-    begun: u64,
-    completed: u64,
-}
-
-impl OwnSyncs {
-    pub(super) fn complete(&mut self) {
-        self.completed = self.begun;
-    }
-}
-
 impl Replica {
     /// Returns the number for [`Replica::poll_sync`] that covers all writes that any server has acknowledged so far.
     pub fn next_sync(&self) -> u64 {

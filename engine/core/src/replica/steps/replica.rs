@@ -1,6 +1,5 @@
 //! The parts of a replica, and the order in which an iteration works on them.
 
-use super::own_sync::OwnSyncs;
 use super::startup::start;
 use crate::allowances::{Allowances, ExhaustedPath};
 use crate::defect::inject_bug;
@@ -14,7 +13,7 @@ use crate::replica::iteration::{Input, Iteration, LentTree};
 use crate::replica::role::Role;
 use crate::replica::state::{
     Backlog, Budgets, Clients, Comparison, Digests, LeaderContact, Leaderless, LocalSessions, LogSinceSnapshot,
-    Members, PeerMessage, ReplicaMeasures, ReplicaMessage, SilentSessions, Snapshots, Submitted,
+    Members, OwnSyncs, PeerMessage, ReplicaMeasures, ReplicaMessage, SilentSessions, Snapshots, Submitted,
 };
 use crate::tree::{Applied, ENDED_PATH, Tree};
 use crate::zab::{Effect, Epochs, Message, Notice, Output, RoleChange, Zab};
