@@ -28,7 +28,7 @@ const RUNNING: &str = "running=";
 pub struct Heartbeat {
     /// Time at which the server began this heartbeat.
     pub at: SystemTime,
-    /// True if the server serves, and `applied` has every write that was acknowledged before `at`.
+    /// True if the server is serving, and `applied` has every write that was acknowledged before `at`.
     pub serving: bool,
     pub applied: Checkpoint,
     /// True if a power failure can undo committed transactions (`log.durability`).

@@ -10,20 +10,25 @@ use crate::support::{env_number, skipped};
 use std::thread;
 use std::time::Duration;
 
-/// Backs a server up in each way at once, and returns the last zxid of each backup.
-fn back_up(server: &Server, name: &str) -> [u64; 3] {
-    let (data, admin, to) =
-        (server.data_dir(), format!("{}:{}", server.addr().ip(), server.admin().port()), server.dir().join(name));
-    thread::scope(|scope| {
-        [
-            scope.spawn(|| json_object(&[&"backup", &data, &to.with_extension("local")])["reaches_zxid"].take()),
-            scope.spawn(|| json_object(&[&"backup", &"--server", &admin, &"--into", &to])["reaches_zxid"].take()),
-            scope.spawn(|| {
-                json_object(&[&"backup", &"--server", &admin, &"--to", &to.with_extension("snap")])["zxid"].take()
-            }),
-        ]
-        .map(|run| u64::from_str_radix(&run.join().unwrap().as_str().unwrap()[2..], 16).unwrap())
-    })
+#[derive(Clone, Copy, Debug)]
+enum Way {
+    Local,
+    Remote,
+    Snapshot,
+}
+
+const WAYS: [Way; 3] = [Way::Local, Way::Remote, Way::Snapshot];
+
+/// Backs a server up, and returns the last zxid of the backup.
+fn back_up(server: &Server, way: Way) -> i64 {
+    let (admin, to) =
+        (format!("{}:{}", server.addr().ip(), server.admin().port()), server.dir().join(format!("{way:?}")));
+    let zxid = match way {
+        Way::Local => json_object(&[&"backup", &server.data_dir(), &to])["reaches_zxid"].take(),
+        Way::Remote => json_object(&[&"backup", &"--server", &admin, &"--into", &to])["reaches_zxid"].take(),
+        Way::Snapshot => json_object(&[&"backup", &"--server", &admin, &"--to", &to])["zxid"].take(),
+    };
+    i64::from_str_radix(&zxid.as_str().unwrap()[2..], 16).unwrap()
 }
 
 const SETTINGS: [(&str, &str); 3] = [ADMIN, SUPER, ("admin.rateLimiterIntervalInMS", "0")];
@@ -36,10 +41,9 @@ fn each_role_has_the_write_just_before() {
     let leader = &ensemble[ensemble.leader()];
     for (server, writes_to) in ensemble.iter().map(|server| (server, leader)).chain([(&standalone, &standalone)]) {
         let mut client = Client::connect(writes_to.addr());
-        for _ in 0..env_number("RINGKEEPER_BACKUP_ROUNDS", 2) {
-            let written = client.set("/", b"", -1).unwrap().mzxid.cast_unsigned();
-            let reached = back_up(server, "backup");
-            assert!(reached.iter().all(|zxid| *zxid >= written), "{written:x}: {reached:x?}");
+        for way in WAYS.repeat(env_number("RINGKEEPER_BACKUP_ROUNDS", 2) as usize) {
+            let written = client.set("/", b"", -1).unwrap().mzxid;
+            assert!(back_up(server, way) >= written, "{way:?}");
         }
     }
 }
@@ -56,16 +60,15 @@ fn a_follower_waits_for_the_writes_that_it_has_not_received() {
     let (leader, follower) = (ensemble.leader(), (ensemble.leader() + 1) % 3);
     let mut client = Client::connect(ensemble[leader].addr());
     network.lose_packets(leader, follower);
-    let written = client.set("/", b"", -1).unwrap().mzxid.cast_unsigned();
-    let reached = thread::scope(|scope| {
-        scope.spawn(|| {
-            // Long enough for a backup that does not wait to finish.
-            thread::sleep(Duration::from_millis(1_200));
-            network.deliver_packets(leader, follower);
-        });
-        back_up(&ensemble[follower], "backup")
+    let (written, server) = (client.set("/", b"", -1).unwrap().mzxid, &ensemble[follower]);
+    thread::scope(|scope| {
+        for way in WAYS {
+            scope.spawn(move || assert!(back_up(server, way) >= written, "{way:?}"));
+        }
+        // Long enough for a backup that does not wait to finish.
+        thread::sleep(Duration::from_millis(1_200));
+        network.deliver_packets(leader, follower);
     });
-    assert!(reached.iter().all(|zxid| *zxid >= written), "{written:x}: {reached:x?}");
 }
 
 #[test]
@@ -88,9 +91,9 @@ fn a_server_of_the_last_release_is_backed_up_with_its_last_write() {
     let mut server = Server::prepare(Target::Ringkeeper, &SETTINGS);
     server.program = old;
     server.restart();
-    let written = Client::connect(server.addr()).set("/", b"last", -1).unwrap().mzxid.cast_unsigned();
-    assert!(back_up(&server, "backup").iter().all(|zxid| *zxid >= written));
+    let written = Client::connect(server.addr()).set("/", b"last", -1).unwrap().mzxid;
+    assert!(WAYS.into_iter().all(|way| back_up(&server, way) >= written));
     let restored = server.dir().join("restored");
-    assert_eq!(ringkeeper(&[&"restore", &server.dir().join("backup.local"), &restored]).status, Some(0));
+    assert_eq!(ringkeeper(&[&"restore", &server.dir().join("Local"), &restored]).status, Some(0));
     assert!(dumped(&restored).contains("last"));
 }
