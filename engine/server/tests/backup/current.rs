@@ -7,7 +7,7 @@ use crate::support::network::Network;
 use crate::support::program::{json_object, ringkeeper};
 use crate::support::server::{ADMIN, SUPER, Server, Target};
 use crate::support::{env_number, skipped};
-use std::thread;
+use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 #[derive(Clone, Copy, Debug)]
@@ -19,16 +19,18 @@ enum Way {
 
 const WAYS: [Way; 3] = [Way::Local, Way::Remote, Way::Snapshot];
 
-/// Backs a server up, and returns the last zxid of the backup.
-fn back_up(server: &Server, way: Way) -> i64 {
-    let (admin, to) =
-        (format!("{}:{}", server.addr().ip(), server.admin().port()), server.dir().join(format!("{way:?}")));
-    let zxid = match way {
-        Way::Local => json_object(&[&"backup", &server.data_dir(), &to])["reaches_zxid"].take(),
-        Way::Remote => json_object(&[&"backup", &"--server", &admin, &"--into", &to])["reaches_zxid"].take(),
-        Way::Snapshot => json_object(&[&"backup", &"--server", &admin, &"--to", &to])["zxid"].take(),
-    };
-    i64::from_str_radix(&zxid.as_str().unwrap()[2..], 16).unwrap()
+/// Starts a backup of a server. The thread returns the last zxid of the backup.
+fn back_up(server: &Server, way: Way) -> JoinHandle<i64> {
+    let admin = format!("{}:{}", server.addr().ip(), server.admin().port());
+    let (data, to) = (server.data_dir(), server.dir().join(format!("{way:?}")));
+    thread::spawn(move || {
+        let zxid = match way {
+            Way::Local => json_object(&[&"backup", &data, &to])["reaches_zxid"].take(),
+            Way::Remote => json_object(&[&"backup", &"--server", &admin, &"--into", &to])["reaches_zxid"].take(),
+            Way::Snapshot => json_object(&[&"backup", &"--server", &admin, &"--to", &to])["zxid"].take(),
+        };
+        i64::from_str_radix(&zxid.as_str().unwrap()[2..], 16).unwrap()
+    })
 }
 
 const SETTINGS: [(&str, &str); 3] = [ADMIN, SUPER, ("admin.rateLimiterIntervalInMS", "0")];
@@ -43,7 +45,7 @@ fn each_role_has_the_write_just_before() {
         let mut client = Client::connect(writes_to.addr());
         for way in WAYS.repeat(env_number("RINGKEEPER_BACKUP_ROUNDS", 2) as usize) {
             let written = client.set("/", b"", -1).unwrap().mzxid;
-            assert!(back_up(server, way) >= written, "{way:?}");
+            assert!(back_up(server, way).join().unwrap() >= written, "{way:?}");
         }
     }
 }
@@ -60,15 +62,14 @@ fn a_follower_waits_for_the_writes_that_it_has_not_received() {
     let (leader, follower) = (ensemble.leader(), (ensemble.leader() + 1) % 3);
     let mut client = Client::connect(ensemble[leader].addr());
     network.lose_packets(leader, follower);
-    let (written, server) = (client.set("/", b"", -1).unwrap().mzxid, &ensemble[follower]);
-    thread::scope(|scope| {
-        for way in WAYS {
-            scope.spawn(move || assert!(back_up(server, way) >= written, "{way:?}"));
-        }
-        // Long enough for a backup that does not wait to finish.
-        thread::sleep(Duration::from_millis(1_200));
-        network.deliver_packets(leader, follower);
-    });
+    let written = client.set("/", b"", -1).unwrap().mzxid;
+    let runs = WAYS.map(|way| (way, back_up(&ensemble[follower], way)));
+    // Long enough for a backup that does not wait to finish.
+    thread::sleep(Duration::from_millis(1_200));
+    network.deliver_packets(leader, follower);
+    for (way, run) in runs {
+        assert!(run.join().unwrap() >= written, "{way:?}");
+    }
 }
 
 #[test]
@@ -92,7 +93,7 @@ fn a_server_of_the_last_release_is_backed_up_with_its_last_write() {
     server.program = old;
     server.restart();
     let written = Client::connect(server.addr()).set("/", b"last", -1).unwrap().mzxid;
-    assert!(WAYS.into_iter().all(|way| back_up(&server, way) >= written));
+    assert!(WAYS.into_iter().all(|way| back_up(&server, way).join().unwrap() >= written));
     let restored = server.dir().join("restored");
     assert_eq!(ringkeeper(&[&"restore", &server.dir().join("Local"), &restored]).status, Some(0));
     assert!(dumped(&restored).contains("last"));
