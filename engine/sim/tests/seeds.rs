@@ -108,8 +108,9 @@ fn no_client_of_a_saturated_ensemble_starves() {
 #[test]
 fn operator_procedures_preserve_invariants() {
     // A server that was restarted during its first catch-up went on without the replicated members. And servers
-    // overwrote the edited addresses in their files just before they crashed.
-    for seed in (0..20).chain([1_666, 1_720_803]) {
+    // overwrote the edited addresses in their files just before they crashed. And a rule of the simulator: the operator
+    // corrects an outdated file if writes stall.
+    for seed in (0..20).chain([1_666, 1_720_803, 1_800_759]) {
         if let Err(what) = operator::run(operator::Plan::of(seed), false) {
             panic!("seed {seed}: {what}");
         }

@@ -1,7 +1,7 @@
 //! The operator's procedures. Each begins and ends with a production ensemble whose members all serve.
 
 use super::client::Operation;
-use super::datacenter::Datacenter;
+use super::datacenter::{Datacenter, TIMEOUT};
 use super::deployment::{Deployment, Entry};
 use super::machine::{Files, LAG, Machine, Process, restored_disk};
 use super::plan::{Action, FirstStart};
@@ -691,12 +691,22 @@ impl Datacenter {
 
     pub(super) fn wait_for_writes(&mut self, count: usize) {
         let wanted = self.current().acknowledged.len() + count;
-        self.wait_until("writes are acknowledged", |all| all.current().acknowledged.len() >= wanted);
+        self.wait_or_correct(self.production, "writes are acknowledged", |all| {
+            all.current().acknowledged.len() >= wanted
+        });
+    }
+
+    /// Waits for a state. If that takes long, the operator first corrects the files of which the servers complain.
+    pub(super) fn wait_or_correct(&mut self, deployment: usize, what: &str, is_reached: impl Fn(&Datacenter) -> bool) {
+        if !self.happens_within(TIMEOUT / 4, &is_reached) {
+            self.correct_outdated_files(deployment);
+            self.wait_until(what, is_reached);
+        }
     }
 
     /// Follows the advice of a server that waits because a file has an outdated address. Where that server is needed for
     /// a quorum, no leader can vouch for it.
-    pub(super) fn correct_outdated_files(&mut self, deployment: usize) {
+    fn correct_outdated_files(&mut self, deployment: usize) {
         let mut machines = self.deployments[deployment].machines();
         let mut reasons = machines.iter().filter_map(|at| Some(self.process(*at)?.replica().why_no_leader()));
         if !reasons.any(|why| why.contains("correct the server.N entry") || why.contains("write its new address")) {

@@ -16,7 +16,7 @@ pub(super) const STEP: Time = 2 * MS;
 /// Steps between two ticks of a process. It dials at each tick, and may write.
 const TICK_STEPS: u64 = 10;
 /// Longest time for anything that an operator waits for. It is much longer than usual, so that chance does not exceed it.
-const TIMEOUT: Time = 20 * SECOND;
+pub(super) const TIMEOUT: Time = 20 * SECOND;
 /// Number of the newest acknowledged writes that each acknowledgement checks.
 const RECENT: usize = 8;
 /// Time within which one of two servers with different digests stops serving, as the manual states it.
@@ -134,10 +134,7 @@ impl Datacenter {
         let is_settled = |all: &Datacenter| {
             machines.iter().all(|at| all.machines[*at].wrote > since && has_members(all, *at) && all.is_serving(*at))
         };
-        if !self.happens_within(TIMEOUT / 4, is_settled) {
-            self.correct_outdated_files(deployment);
-        }
-        self.wait_until("every member writes, and has the intended members", is_settled);
+        self.wait_or_correct(deployment, "every member writes, and has the intended members", is_settled);
         let wanted = &self.deployments[deployment];
         let is_foreign = |write: &usize| self.writers[*write] != deployment;
         for (at, process) in machines.iter().filter_map(|at| Some((at, self.process(*at)?))) {
