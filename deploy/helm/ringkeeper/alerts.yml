@@ -188,7 +188,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A znode{{ with $labels.ensemble }} of {{ . }}{{ end }} has used {{ $value | humanizePercentage }} of its sequence numbers"
-          description: "At 100%, locks below it no longer exclude. The server log names it. Stop its clients, and delete and recreate it."
+          description: "At 100%, sequential creates below it are rejected. The server log names it. Stop its clients, and delete and recreate it."
 
       - alert: RingkeeperFewDescriptors
         expr: process_open_fds{job="ringkeeper"} / process_max_fds{job="ringkeeper"} > 0.8
