@@ -95,15 +95,15 @@ pub(super) fn intended_key(given: &Setting) -> Option<&'static Key> {
                 spelling::closest_match(&bare(variable), keys::all().filter_map(|key| Some(bare(&key.env()?))))?;
             return keys::all().find(|key| key.env().is_some_and(|variable| bare(&variable) == closest));
         }
-        (None, _) => spelling::closest_match(name, keys::all().map(|key| key.name.to_owned())),
+        (None, _) => spelling::closest_match(name, keys::all().map(|key| key.name)),
         (Some(family), _) if family.effect != Effect::Supported && zookeeper_settings::find(name).is_none() => {
             // Only two of the four stores have their role in their name.
             let name = name.replace(".server.key", ".key").replace(".client.trust", ".trust");
-            spelling::closest_match(&name, keys::all().filter(|key| !key.family).map(|key| key.name.to_owned()))
+            spelling::closest_match(&name, keys::all().filter(|key| !key.family).map(|key| key.name))
         }
         _ => None,
     };
-    keys::find(&closest?)
+    keys::find(closest?)
 }
 
 fn describe_expected(key: &Key) -> String {
