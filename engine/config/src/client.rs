@@ -2,12 +2,12 @@
 //!
 //! Sources: `ZKClientConfig`, `ZooKeeperSaslClient` and `SaslServerPrincipal`.
 
-use crate::properties;
 use crate::secret::printable_path;
 use crate::settings::java::JavaProperties;
 use crate::settings::{client_properties, keys};
 use crate::typed::credentials::OwnCredentials;
 use crate::typed::jaas_section::{JaasError, JaasSection, default_file, parse_jaas_path};
+use crate::{properties, user_file};
 use std::path::{Path, PathBuf};
 
 /// A client's system properties.
@@ -113,7 +113,7 @@ fn native_properties(env: &[(String, String)]) -> JavaProperties {
 }
 
 fn read_entries(file: &Path) -> Result<Vec<properties::Entry>, String> {
-    let bytes = std::fs::read(file).map_err(|error| format!("cannot be read: {error}"))?;
+    let bytes = user_file::read(file).map_err(|error| format!("cannot be read: {error}"))?;
     let text = properties::decode(&bytes).map_err(|error| error.to_string())?.text;
     properties::parse(&text).map_err(|error| error.to_string())
 }

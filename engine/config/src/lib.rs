@@ -29,6 +29,7 @@ mod settings;
 mod tests;
 mod typed;
 mod unusable;
+pub mod user_file;
 
 pub use address::Address;
 pub use origin::Origin;

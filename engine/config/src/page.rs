@@ -44,6 +44,10 @@ a warning.
 The encoding is UTF-8, or UTF-16 with a byte order mark. Any other file is read as Latin-1, with a warning if that
 affects a setting.
 
+The file may have up to 4 MiB, and so may each other text file that a setting, flag or variable names: the dynamic
+configuration, `myid`, `java.env`, client properties, JAAS and password files, `krb5.conf`, and ClickHouse Keeper's
+files. The limit is 16 MiB for a file with keys or certificates, and 64 MiB for a line of a `ringkeeper cli` script.
+
 ZooKeeper accepts some settings only as Java system properties named `zookeeper.NAME`. Ringkeeper also accepts them in
 the file, with or without the `zookeeper.` prefix.
 

@@ -2,8 +2,8 @@
 
 use crate::directories::command_inputs;
 use ringkeeper_client::HostList;
-use ringkeeper_config::ClientView;
 use ringkeeper_config::secret::{is_file_content, may_be_secret};
+use ringkeeper_config::{ClientView, user_file};
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -40,7 +40,8 @@ impl Servers {
 
     /// Reads a server's configuration file. Finding its directories may run `systemctl` or the image's script.
     pub fn read(path: &Path) -> Result<Servers, String> {
-        let bytes = std::fs::read(path).map_err(|error| format!("cannot read it as a configuration file: {error}"))?;
+        let bytes =
+            user_file::read(path).map_err(|error| format!("cannot read it as a configuration file: {error}"))?;
         // An empty file, such as /dev/null, counts as no file, so the variables of ZooKeeper's images apply.
         let file = (!bytes.is_empty()).then(|| (path.to_owned(), bytes));
         let inputs = command_inputs(file, Vec::new())?;

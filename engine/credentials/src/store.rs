@@ -6,10 +6,9 @@ use super::pem::{Defect, Key, Pem, is_certificate, is_pkcs7, sequence_content};
 use p12_keystore::Pkcs12Archive;
 use pkcs8::EncryptedPrivateKeyInfoRef;
 use ringkeeper_config::secret::{printable_password_path, printable_path};
-use ringkeeper_config::{CONVERT_HINT, Password, Store, UnusablePath};
+use ringkeeper_config::{CONVERT_HINT, Password, Store, UnusablePath, user_file};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use std::fs;
-use std::io::{self, Read};
+use std::io;
 use std::path::Path;
 
 // Tags of ASN.1.
@@ -99,7 +98,7 @@ impl StoreReader<'_> {
     }
 
     fn read(&self) -> Result<Contents, UnusablePath> {
-        let bytes = read_bounded(&self.0.path, MAX_FILE_BYTES).map_err(|error| {
+        let bytes = user_file::read_at_most(&self.0.path, MAX_FILE_BYTES).map_err(|error| {
             let hint = match error.kind() {
                 io::ErrorKind::PermissionDenied => {
                     "make it readable by the user that the server or the command runs as"
@@ -157,7 +156,7 @@ impl StoreReader<'_> {
             Password::File(path) => {
                 // Editors end the last line, and some begin the file with a byte order mark.
                 let trim = |text: String| text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).to_owned();
-                fs::read_to_string(path).map(|text| Some(trim(text))).map_err(|error| {
+                user_file::read_to_string(path).map(|text| Some(trim(text))).map_err(|error| {
                     let path = printable_password_path(path);
                     let problem = format!("has its password in passwordPath={path}, which cannot be read: {error}");
                     self.store_error(problem, "correct the path, or make the file readable by the server")
@@ -219,7 +218,7 @@ impl StoreReader<'_> {
         let key_file_error = |problem: &str, hint| {
             self.store_error(format!("has its private key in {}, which {problem}", self.named_key_path(path)), hint)
         };
-        let bytes = read_bounded(path, MAX_FILE_BYTES).map_err(|error| {
+        let bytes = user_file::read_at_most(path, MAX_FILE_BYTES).map_err(|error| {
             key_file_error(&format!("cannot be read: {error}"), "correct its path, or make the file readable")
         })?;
         let no_key = ("contains no private key in PEM format", "correct its path");
@@ -308,23 +307,12 @@ fn to_der(certificate: &p12_keystore::Certificate) -> CertificateDer<'static> {
     CertificateDer::from(certificate.as_der().to_vec())
 }
 
-/// Reads a file, pipe or device. It is an error if it has more than `max_bytes`.
-pub fn read_bounded(path: &Path, max_bytes: u64) -> io::Result<Vec<u8>> {
-    let too_large = || io::Error::other("the file is too large");
-    if fs::metadata(path)?.len() > max_bytes {
-        return Err(too_large());
-    }
-    // A pipe or a device reports a length of 0, so the read needs the limit too.
-    let mut bytes = Vec::new();
-    fs::File::open(path)?.take(max_bytes.saturating_add(1)).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > max_bytes { Err(too_large()) } else { Ok(bytes) }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::certificate::certificate_info;
     use rcgen::{CertificateParams, DnType, KeyPair};
+    use std::fs;
 
     /// Written by `keytool` of Java 17, each with a key on P-256; valid for a hundred years.
     const JKS: &[u8] = include_bytes!("fixtures/key.jks");
@@ -378,21 +366,6 @@ mod tests {
         }
         assert!(Fixture::new(JKS, Password::None).owner().unwrap_err().contains("set its password"));
         assert!(Fixture::new(JKS, literal("changeit")).trusted().unwrap_err().contains("contains no certificates"));
-    }
-
-    #[test]
-    fn size_limit_applies_to_a_pipe() {
-        use std::io::Write;
-        use std::os::fd::AsRawFd;
-
-        let read_pipe = |max_bytes| {
-            let (reader, mut writer) = io::pipe().unwrap();
-            writer.write_all(b"1234").unwrap();
-            drop(writer);
-            read_bounded(Path::new(&format!("/proc/self/fd/{}", reader.as_raw_fd())), max_bytes)
-        };
-        assert_eq!(read_pipe(4).unwrap(), b"1234");
-        assert_eq!(read_pipe(3).unwrap_err().to_string(), "the file is too large");
     }
 
     #[test]

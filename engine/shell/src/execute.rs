@@ -7,6 +7,7 @@ use crate::command::Command;
 use crate::failure::{self, Failure};
 use crate::output::Output;
 use crate::quotas;
+use crate::settings::ReadFile;
 use config::{emit_config, reconfigure};
 use ringkeeper_client::{Acl, Client, Error, Stat, code};
 use subtree::{delete_all, set_acls, walk};
@@ -15,7 +16,7 @@ use subtree::{delete_all, set_acls, walk};
 pub type Sink<'t> = &'t mut dyn FnMut(Output) -> Result<(), Failure>;
 
 /// Executes a command that needs a session; commands that concern the shell itself do nothing here.
-pub fn run(client: &Client, command: &Command, emit: Sink<'_>) -> Result<(), Failure> {
+pub fn run(client: &Client, command: &Command, read_file: ReadFile, emit: Sink<'_>) -> Result<(), Failure> {
     let to_failure = |error| failure::for_command(command, error);
     match command {
         Command::AddAuth { scheme, auth } => client.add_auth(scheme, auth.as_bytes()).map_err(to_failure),
@@ -63,7 +64,7 @@ pub fn run(client: &Client, command: &Command, emit: Sink<'_>) -> Result<(), Fai
             let children = client.children_with_data(path).map_err(|error| failure::for_listing(path, error))?;
             emit(Output::Listing { path: path.clone(), children })
         }
-        Command::Reconfig { change, version, stat } => reconfigure(client, change, *version, *stat, emit),
+        Command::Reconfig { change, version, stat } => reconfigure(client, change, *version, *stat, read_file, emit),
         Command::RemoveWatches { path, removal, local } => {
             client.remove_watches(path, *removal, *local).map_err(to_failure)
         }

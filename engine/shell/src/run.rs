@@ -6,14 +6,14 @@ use crate::settings::Settings;
 use crate::shell::{Next, Shell};
 use crate::tokenize::is_blank_or_comment;
 use crate::{interactive, secrets, status};
-use std::io::BufRead;
+use std::io;
 
 /// Source of the commands.
 pub enum Source {
     /// A single command from the command line.
     Arguments(Vec<String>),
     /// A file or a pipe: one command a line. Empty lines and lines that begin with `#` are ignored.
-    Lines(Box<dyn BufRead>),
+    Lines(Box<dyn Iterator<Item = io::Result<String>>>),
     /// An interactive prompt.
     Terminal,
 }
@@ -55,7 +55,7 @@ fn run_noninteractive(settings: &Settings, welcome: &str, commands: impl FnOnce(
 
 /// Executes a script. Returns the status of the first command that failed; in zkCli mode, that of the last command
 /// before `quit` or the end. If standard output has a broken pipe, the remaining commands are skipped without an error.
-fn run_script(shell: &mut Shell, script: Box<dyn BufRead>) -> u8 {
+fn run_script(shell: &mut Shell, script: impl Iterator<Item = io::Result<String>>) -> u8 {
     let zkcli = shell.settings.format == Format::ZkCli;
     let echoes = zkcli && shell.settings.echo;
     // Write errors of prompts and banners are ignored: printing a result reports them.
@@ -70,7 +70,7 @@ fn run_script(shell: &mut Shell, script: Box<dyn BufRead>) -> u8 {
         let _ = shell.screen.print(format!("JLine support is {state}\n").as_bytes());
     }
     let mut status = 0;
-    for (index, line) in script.lines().enumerate() {
+    for (index, line) in script.enumerate() {
         let line = match line {
             // Editors on Windows put a byte order mark before the first word.
             Ok(line) if index == 0 => line.trim_start_matches('\u{feff}').to_owned(),

@@ -2,7 +2,11 @@
 
 use crate::screen::Format;
 use ringkeeper_client::{HostList, Login, Tls};
+use std::io;
 use std::time::Duration;
+
+/// Reads the text of a file that a command names. The program supplies it, with its size limit for such files.
+pub type ReadFile = fn(&str) -> io::Result<String>;
 
 /// Settings of a shell.
 #[derive(Clone)]
@@ -21,6 +25,7 @@ pub struct Settings {
     pub echo: bool,
     /// True if commands from a file or a pipe end at the first failure.
     pub stop_on_failure: bool,
+    pub read_file: ReadFile,
     pub tls: Option<Tls>,
     /// SASL credentials.
     pub login: Option<Login>,

@@ -213,7 +213,9 @@ impl Shell {
         let is_usable = |client: &&Client| self.settings.format != Format::ZkCli || client.state().is_alive();
         let client = session.as_ref().filter(is_usable).ok_or(Error::Closed)?;
         self.authenticate(client)?;
-        execute::run(client, command, &mut |output| self.screen.print_output(&output)).map_err(|mut failure| {
+        let result =
+            execute::run(client, command, self.settings.read_file, &mut |output| self.screen.print_output(&output));
+        result.map_err(|mut failure| {
             let chroot = self.settings.servers.chroot();
             if failure.status == status::NO_NODE && !chroot.is_empty() && matches!(client.exists("/", false), Ok(None))
             {

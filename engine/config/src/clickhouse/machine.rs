@@ -1,5 +1,6 @@
 //! The files and environment variables that a Keeper configuration can refer to.
 
+use crate::user_file;
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
@@ -21,11 +22,11 @@ pub(super) struct ThisMachine;
 
 impl Machine for ThisMachine {
     fn read(&self, file: &Path) -> io::Result<Vec<u8>> {
-        // A device or a pipe might never end.
+        // Opening or reading a pipe might block forever.
         if !fs::metadata(file)?.is_file() {
             return Err(io::Error::other("not a regular file"));
         }
-        fs::read(file)
+        user_file::read(file)
     }
 
     fn files_in(&self, directory: &Path) -> io::Result<Vec<PathBuf>> {

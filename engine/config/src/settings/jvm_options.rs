@@ -5,7 +5,7 @@ use super::java::JavaProperties;
 use super::problem::{Problem, Problems};
 use super::shell::{Origin, Variables, Word};
 use super::{Inputs, Setting, Source, keys};
-use crate::properties;
+use crate::{properties, user_file};
 use ringkeeper_core::zookeeper_settings::{self, SettingLocation};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -105,9 +105,14 @@ fn server_flags(variables: &Variables) -> impl Iterator<Item = (&'static str, Wo
 fn apply_scripts(dir: &Path, variables: &mut Variables, problems: &mut Problems) -> Vec<PathBuf> {
     let mut applied = Vec::new();
     for path in SCRIPTS.map(|name| dir.join(name)) {
-        let text = match std::fs::read(&path) {
+        let text = match user_file::read(&path) {
             Ok(bytes) => properties::decode(&bytes).map(|decoded| decoded.text).map_err(|error| error.to_string()),
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::IsADirectory) => continue,
+            Err(error) if error.kind() == ErrorKind::FileTooLarge => {
+                let reason = format!("cannot be read: {error}");
+                problems.reject(Problem::at(Source::File { path, line: 1 }, "", reason, "shorten it, or remove it"));
+                continue;
+            }
             Err(error) => Err(format!("cannot be read: {error}")),
         };
         match text {

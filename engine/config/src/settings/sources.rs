@@ -4,6 +4,7 @@ use super::key_type::ENV_PREFIX;
 use super::problem::{Problem, Problems};
 use super::{Inputs, Setting, SettingFlag, Source, image, jvm_options, keys, kubernetes};
 use crate::properties::{self, Encoding};
+use crate::user_file;
 use std::path::Path;
 
 /// Returns all settings that were given outside of `dynamicConfigFile`, in ascending precedence.
@@ -62,7 +63,7 @@ pub(crate) fn from_dynamic_file(
     problems: &mut Problems,
 ) -> Vec<Setting> {
     let path = Path::new(&given.value);
-    let mut entries = match std::fs::read(path) {
+    let mut entries = match user_file::read(path) {
         Ok(bytes) => from_file(path, &bytes, problems),
         Err(error) => {
             let hint = "correct the path, or put the server.N entries in the configuration file instead";

@@ -5,10 +5,10 @@ use super::client_address::{apply_client_address, tls_address};
 use super::server_id::{parse_server_id, resolve_server_id};
 use super::store::{self, Store};
 use crate::address::{Address, address, bare_host, is_wildcard};
-use crate::properties;
 use crate::settings::problem::{Problem, Problems};
 use crate::settings::reading::find_comment_or_quotes;
 use crate::settings::{Inputs, Setting, Settings, Source, keys};
+use crate::{properties, user_file};
 use ringkeeper_core::server_line::{RawLine, id_from_key};
 use ringkeeper_core::zookeeper_settings::{self, SettingLocation};
 use std::path::PathBuf;
@@ -56,7 +56,7 @@ impl ClientView {
         let has_port = settings.given(&keys::CLIENT_PORT).or(settings.given(&keys::SECURE_CLIENT_PORT)).is_some();
         // With a known port the dynamic file is not needed: the local server can report the other members.
         if !has_port && let Some(path) = settings.text(&keys::DYNAMIC_CONFIG_FILE) {
-            std::fs::read(path).map_err(|error| format!("dynamicConfigFile={path}: {error}"))?;
+            user_file::read(path).map_err(|error| format!("dynamicConfigFile={path}: {error}"))?;
         }
         let entries = Entries::read_and_apply(&mut settings);
         let mut errors: Vec<Problem> = problems.errors.into_iter().filter(may_hide_port).collect();

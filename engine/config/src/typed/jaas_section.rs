@@ -4,12 +4,11 @@
 //! `SecurityUtils`.
 
 use super::jaas::{self, ControlFlag, Module};
-use crate::properties;
 use crate::secret::{NOT_SHOWN, Secret, is_file_content};
 use crate::settings::java::JavaProperties;
 use crate::settings::keys;
+use crate::{properties, user_file};
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::{Path, PathBuf};
 
 const KERBEROS_MODULE: &str = "com.sun.security.auth.module.Krb5LoginModule";
@@ -119,7 +118,7 @@ impl JaasSection {
     pub(crate) fn from_file(path: &Path, name: &str, java: &JavaProperties) -> Result<Option<JaasSection>, JaasError> {
         let unreadable = |error: &dyn std::fmt::Display, hint| JaasError::new(format!("cannot be read: {error}"), hint);
         let bytes =
-            fs::read(path).map_err(|error| unreadable(&error, "correct the path, or make the file readable"))?;
+            user_file::read(path).map_err(|error| unreadable(&error, "correct the path, or make the file readable"))?;
         let decoded = properties::decode(&bytes).map_err(|error| unreadable(&error, "save it as a text file"))?;
         JaasSection::parse(&decoded.text, name, java, Placeholders::Expand)
     }

@@ -1,10 +1,10 @@
 //! Determines this server's ID, from the setting `server.id` (`--id`) or from the file `myid` in the data directory.
 
 use crate::exit::Status;
-use crate::properties;
 use crate::settings::key_type::parse_int;
 use crate::settings::problem::{Problem, Problems};
 use crate::settings::{Setting, Settings, Source, image, keys};
+use crate::{properties, user_file};
 use std::io;
 use std::path::Path;
 
@@ -87,7 +87,7 @@ fn read_myid(path: &Path) -> Result<Option<u8>, Box<Problem>> {
         let source = Source::File { path: path.to_owned(), line: 1 };
         Box::new(Problem::at(source, "", reason, hint).with_status(Status::Identity))
     };
-    let text = match std::fs::read(path) {
+    let text = match user_file::read(path) {
         Ok(bytes) => properties::decode(&bytes).map_err(|error| problem(error.to_string(), CONTENT_HINT))?.text,
         // If a file is in the place of the data directory, the check of that directory reports it.
         Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {

@@ -1,6 +1,7 @@
 //! Reads the server's systemd unit through `systemctl show`.
 
 use ringkeeper_config::key_type::Key;
+use ringkeeper_config::user_file;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -64,7 +65,7 @@ impl Unit {
         let mut variables: Vec<_> = assignments.filter_map(|text| parse_assignment(text.trim_matches('"'))).collect();
         // Each value has the form `PATH (ignore_errors=no)`.
         for (path, _) in self.values("EnvironmentFiles").filter_map(|value| value.rsplit_once(" (")) {
-            match std::fs::read(path) {
+            match user_file::read(path) {
                 Ok(bytes) => variables.extend(String::from_utf8_lossy(&bytes).lines().filter_map(parse_assignment)),
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
                 Err(error) => eprintln!("note: cannot check whether {path} sets the server's directories: {error}"),

@@ -2,6 +2,7 @@
 
 use super::gss;
 use ringkeeper_config::secret::printable_path;
+use ringkeeper_config::user_file;
 use std::path::Path;
 
 /// Makes the library read this file instead of `krb5.conf`. It takes the path only from the environment, so this must
@@ -12,7 +13,7 @@ use std::path::Path;
 pub fn use_configuration(file: &Path) -> Result<(), String> {
     let ignored =
         |error: &dyn std::fmt::Display| format!("java.security.krb5.conf={} is ignored: {error}", printable_path(file));
-    std::fs::read(file).map_err(|error| ignored(&error))?;
+    user_file::read(file).map_err(|error| ignored(&error))?;
     if std::fs::read_dir("/proc/self/task").is_ok_and(|threads| threads.count() > 1) {
         return Err(ignored(&"the process has threads already; set KRB5_CONFIG instead"));
     }

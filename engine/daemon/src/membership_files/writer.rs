@@ -5,7 +5,7 @@ use super::contradiction::written_version;
 use super::read_only::read_only_reason;
 use super::static_file::{escaped, with_dynamic_file, with_missing_settings};
 use super::steps::{Step, run, with_path};
-use ringkeeper_config::{Ensemble, Inputs, Settings, Source, dynamic_file_path, keys};
+use ringkeeper_config::{Ensemble, Inputs, Settings, Source, dynamic_file_path, keys, user_file};
 use ringkeeper_core::ids::{ServerId, Zxid};
 use ringkeeper_core::membership::{Member, Membership, QuorumAddress};
 use std::ffi::{OsStr, OsString};
@@ -138,7 +138,7 @@ impl Writer {
         let (path, ref members) = self.dynamic_file(config, members, version);
         let name: &str = path.to_str().ok_or_else(|| io::Error::other("its path is not valid UTF-8"))?;
         let has_client_address = members.members().any(|(id, member)| id == self.local_id && member.client.is_some());
-        let before: Vec<u8> = fs::read(config)?;
+        let before: Vec<u8> = user_file::read(config)?;
         let after: Vec<u8> = with_dynamic_file(&before, name, has_client_address)
             .and_then(|after| with_missing_settings(after, &self.tls_settings))
             .ok_or_else(|| {
@@ -179,7 +179,7 @@ impl Writer {
         let lines: Vec<String> = text.lines().filter(|line| !line.starts_with("version=")).map(escaped).collect();
         let bytes: Vec<u8> = lines.join("\n").into_bytes();
         // A file that cannot be read is replaced.
-        if fs::read(path).is_ok_and(|before| before == bytes) {
+        if user_file::read(path).is_ok_and(|before| before == bytes) {
             return Vec::new();
         }
         Step::replace(path, bytes, template, &self.temporary_path(path)).into()

@@ -12,6 +12,7 @@ use ringkeeper_host::clock::wall;
 use ringkeeper_net::{ConnectionLimiter, ConnectionLimits};
 use signal_hook::consts::SIGHUP;
 use signal_hook::flag;
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -194,7 +195,8 @@ pub(crate) fn connection_limits(limits: &Limits, max_connections: u32) -> Connec
 
 /// Returns true if the oracle's file begins with 1. As in ZooKeeper, a file that cannot be read permits nothing.
 fn oracle_permits(file: &Path) -> bool {
-    fs::read(file).is_ok_and(|text| text.first() == Some(&b'1'))
+    let mut first = [0];
+    fs::File::open(file).and_then(|mut opened| opened.read_exact(&mut first)).is_ok() && first == *b"1"
 }
 
 #[cfg(test)]

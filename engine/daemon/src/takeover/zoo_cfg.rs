@@ -3,8 +3,9 @@
 
 use super::members::OldMembers;
 use anyhow::Context as _;
-use ringkeeper_config::properties;
+use ringkeeper_config::{properties, user_file};
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 /// The settings of a ZooKeeper ensemble member that a takeover needs.
@@ -38,7 +39,10 @@ impl ZooCfg {
         );
         let data = path("dataDir").with_context(|| format!("{}: dataDir is not set", file.display()))?;
         let myid = data.join("myid");
-        let text = std::fs::read_to_string(&myid).or_else(|error| entries.get("server.id").cloned().ok_or(error));
+        let text = user_file::read_to_string(&myid).or_else(|error| match entries.get("server.id") {
+            Some(id) if error.kind() != ErrorKind::FileTooLarge => Ok(id.clone()),
+            _ => Err(error),
+        });
         let text = text.with_context(|| myid.display().to_string())?;
         let id = text.lines().next().and_then(|line| line.trim().parse().ok());
         let id = id.with_context(|| format!("{} does not contain a server ID", myid.display()))?;
@@ -54,7 +58,7 @@ impl ZooCfg {
 }
 
 fn read_entries(file: &Path) -> anyhow::Result<BTreeMap<String, String>> {
-    let read = || anyhow::Ok(properties::parse(&properties::decode(&std::fs::read(file)?)?.text)?);
+    let read = || anyhow::Ok(properties::parse(&properties::decode(&user_file::read(file)?)?.text)?);
     let entries = read().with_context(|| file.display().to_string())?;
     Ok(entries.into_iter().map(|entry| (entry.key, entry.value)).collect())
 }

@@ -1,8 +1,7 @@
 //! Reads certificate revocation lists (CRLs) in PEM or DER format.
 
-use ringkeeper_config::{Revocation, UnusablePath, properties};
+use ringkeeper_config::{Revocation, UnusablePath, properties, user_file};
 use ringkeeper_credentials::pem::Pem;
-use ringkeeper_credentials::store::read_bounded;
 use ringkeeper_net::{RevocationList, Revocations};
 use rustls::pki_types::CertificateRevocationListDer;
 use rustls::pki_types::pem::PemObject;
@@ -17,7 +16,7 @@ pub(super) fn load(config: &Revocation, warnings: &mut Vec<String>) -> Result<Ar
     let revocations = Arc::new(Revocations::new(config.with_responders));
     let Some(path) = &config.file else { return Ok(revocations) };
     let unusable = |problem: String, hint: &str| UnusablePath::file(&config.setting, problem, hint);
-    let bytes = read_bounded(path, MAX_CRL_BYTES);
+    let bytes = user_file::read_at_most(path, MAX_CRL_BYTES);
     let bytes = bytes.map_err(|error| unusable(format!("cannot be read: {error}"), "correct the path"))?;
     let all = split_into_der(&bytes, &config.setting, warnings)?;
     for (index, der) in all.iter().enumerate() {

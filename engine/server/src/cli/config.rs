@@ -8,10 +8,9 @@ use clap::{Arg, ArgAction, Args};
 use ringkeeper_config::clickhouse::{self, ClickHouseConfigError, Loss};
 use ringkeeper_config::exit::{self, Status};
 use ringkeeper_config::values::parse_purge_interval;
-use ringkeeper_config::{Config, Setting, SettingFlag, keys, page};
+use ringkeeper_config::{Config, Setting, SettingFlag, keys, page, user_file};
 use ringkeeper_core::text::escape_controls_in_lines;
 use ringkeeper_daemon::start;
-use std::fs;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -137,7 +136,7 @@ fn unlimited_history(config: &Config) -> Option<String> {
 }
 
 fn convert_keeper_config(files: &[PathBuf], accepted: &[Loss]) -> Result<ExitCode, Failure> {
-    let read = |path: &PathBuf| match (path.display().to_string(), fs::read(path)) {
+    let read = |path: &PathBuf| match (path.display().to_string(), user_file::read(path)) {
         (file, Ok(bytes)) => Ok((file, bytes)),
         (file, Err(error)) => Err(ClickHouseConfigError::Unreadable { file, reason: error.to_string() }),
     };

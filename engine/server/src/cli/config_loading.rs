@@ -4,7 +4,7 @@ use super::Failure;
 use clap::Args;
 use ringkeeper_config::exit::Status;
 use ringkeeper_config::secret::{NOT_SHOWN, may_be_secret};
-use ringkeeper_config::{Config, Cores, Inputs, Problems, SettingFlag, keys};
+use ringkeeper_config::{Config, Cores, Inputs, Problems, SettingFlag, keys, user_file};
 use ringkeeper_connect::directories;
 use ringkeeper_daemon::sasl;
 use ringkeeper_host::container::is_unconfined_container;
@@ -53,11 +53,12 @@ pub(super) fn configure_kerberos(config: &Config) -> Option<String> {
 }
 
 fn read_config_file(path: &Path) -> Result<(PathBuf, Vec<u8>), Failure> {
-    std::fs::read(path).map(|bytes| (path.to_owned(), bytes)).map_err(|error| {
+    user_file::read(path).map(|bytes| (path.to_owned(), bytes)).map_err(|error| {
         let hint = match error.kind() {
             io::ErrorKind::NotFound => "correct the path, or omit it and pass --data-dir DIR",
             io::ErrorKind::IsADirectory => "pass the path of the file, not of its directory",
             io::ErrorKind::PermissionDenied => "make it readable by the user that the server runs as",
+            io::ErrorKind::FileTooLarge => "correct the path",
             _ => "pass a readable file",
         };
         let path = path.to_string_lossy();

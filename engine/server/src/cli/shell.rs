@@ -4,13 +4,13 @@ use super::Failure;
 use super::shared_flags::PropertiesFile;
 use clap::Args;
 use ringkeeper_client::{Login, Tls};
-use ringkeeper_config::units;
+use ringkeeper_config::{units, user_file};
 use ringkeeper_connect::{Connection, ConnectionArgs, FLAGS, Sources};
 use ringkeeper_shell::{EXIT_STATUSES, Format, Settings, Source};
 use ringkeeper_status::version;
 use std::ffi::OsString;
 use std::fs::File;
-use std::io::{BufReader, IsTerminal};
+use std::io::{self, BufReader, IsTerminal};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -135,6 +135,7 @@ fn try_run(arguments: &Arguments) -> Result<u8, String> {
         login: connection.load_login_or_java_flags()?.map(Login::from),
         auth: connection.shell_auth()?.map(|(scheme, credential)| (scheme, credential.expose().into())),
         stop_on_failure: arguments.stop,
+        read_file: |path| user_file::read_to_string(path),
         version: match format {
             Format::ZkCli => format!("ZooKeeper CLI version: {}", version::zookeeper()),
             Format::Text | Format::Json => format!("Ringkeeper CLI version: {}", version::long()),
@@ -147,14 +148,19 @@ fn command_source(arguments: &Arguments) -> Result<Source, String> {
     if !arguments.command.is_empty() {
         return Ok(Source::Arguments(arguments.command.clone()));
     }
-    let stdin_lines = || Source::Lines(Box::new(BufReader::new(std::io::stdin())));
+    let stdin_lines = || Source::Lines(Box::new(user_file::lines(BufReader::new(io::stdin()))));
     match &arguments.file {
         Some(path) if path.as_os_str() == "-" => Ok(stdin_lines()),
         Some(path) => match File::open(path) {
-            Ok(file) => Ok(Source::Lines(Box::new(BufReader::new(file)))),
+            Ok(file) => {
+                let name = path.display().to_string();
+                let with_name = move |error: io::Error| io::Error::new(error.kind(), format!("{name}: {error}"));
+                let lines = user_file::lines(BufReader::new(file)).map(move |line| line.map_err(&with_name));
+                Ok(Source::Lines(Box::new(lines)))
+            }
             Err(error) => Err(format!("cannot read the commands in {}: {error}", path.display())),
         },
-        None if std::io::stdin().is_terminal() => Ok(Source::Terminal),
+        None if io::stdin().is_terminal() => Ok(Source::Terminal),
         None => Ok(stdin_lines()),
     }
 }

@@ -1,7 +1,7 @@
 //! Finds data and settings that Ringkeeper accepts but ZooKeeper may not, before an export or a rollback.
 
 use ringkeeper_config::key_type::parse_int;
-use ringkeeper_config::{keys, properties, units};
+use ringkeeper_config::{keys, properties, units, user_file};
 use ringkeeper_core::tree::Tree;
 use ringkeeper_core::zookeeper_settings::{self, ValueSyntax};
 use ringkeeper_zookeeper_files::nodes;
@@ -63,7 +63,7 @@ pub(super) fn unsupported_znode_types(tree: &Tree) -> impl Iterator<Item = Unsup
 pub(super) fn values_with_units(file: &Path) -> Vec<String> {
     // The path may be a data directory instead of a configuration. These warnings are only advice, so a file
     // that cannot be read or parsed gives none.
-    let text = std::fs::read(file).ok().and_then(|bytes| properties::decode(&bytes).ok());
+    let text = user_file::read(file).ok().and_then(|bytes| properties::decode(&bytes).ok());
     let entries = text.and_then(|decoded| properties::parse(&decoded.text).ok()).unwrap_or_default();
     let describe = |entry: &properties::Entry| {
         if parse_int(&entry.value).is_some() {

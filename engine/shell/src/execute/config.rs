@@ -5,6 +5,7 @@ use crate::command::MembershipChange;
 use crate::ensemble_config::{ClientConfig, client_config, member_list};
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::settings::ReadFile;
 use crate::status;
 use ringkeeper_client::{Change, Client, Stat};
 
@@ -30,6 +31,7 @@ pub(super) fn reconfigure(
     change: &MembershipChange,
     version: i64,
     with_stat: bool,
+    read_file: ReadFile,
     emit: Sink<'_>,
 ) -> Result<(), Failure> {
     let change = match change {
@@ -38,11 +40,12 @@ pub(super) fn reconfigure(
         }
         MembershipChange::Members(members) => Change { members: Some(members), ..Change::default() },
         MembershipChange::File(file) => {
-            let text = std::fs::read_to_string(file).map_err(|error| {
+            let text = read_file(file).map_err(|error| {
                 let hint = Some("the file must contain the server.N entries of all members, as in zoo.cfg");
                 Failure::new(status::USAGE, format!("Error processing {file}: {error}"), hint)
             })?;
-            return reconfigure(client, &MembershipChange::Members(member_list(&text)), version, with_stat, emit);
+            let members = MembershipChange::Members(member_list(&text));
+            return reconfigure(client, &members, version, with_stat, read_file, emit);
         }
     };
     let (data, stat) = client.reconfigure(&change, version)?;

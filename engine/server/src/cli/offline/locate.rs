@@ -2,18 +2,12 @@
 
 use super::output::display_absolute;
 use anyhow::Context as _;
-use ringkeeper_config::{Inputs, Problems, Settings, keys};
+use ringkeeper_config::{Inputs, Problems, Settings, keys, user_file};
 use ringkeeper_connect::directories::command_inputs;
 use ringkeeper_offline::Directories;
 use ringkeeper_offline::source::is_snapshot_file;
 use ringkeeper_offline::subtree_file::is_subtree_file;
-use std::fs::File;
-use std::io::Read as _;
 use std::path::Path;
-
-/// Limit on reading a file that may turn out to be a large snapshot instead of a configuration. The rest of a longer
-/// file is ignored.
-const MAX_CONFIG_BYTES: u64 = 1 << 20;
 
 /// Returns the directories of a Ringkeeper server. `log` is the directory of the log, if the command line has one.
 /// Prints a note if the environment overrides the configuration file.
@@ -51,9 +45,7 @@ pub(super) fn is_configuration(path: &Path) -> bool {
 fn read_configuration(path: &Path) -> anyhow::Result<Option<Inputs>> {
     let name = path.display();
     if path.is_file() {
-        let mut bytes = Vec::new();
-        let read = File::open(path).and_then(|opened| opened.take(MAX_CONFIG_BYTES).read_to_end(&mut bytes));
-        read.with_context(|| name.to_string())?;
+        let bytes = user_file::read(path).with_context(|| format!("cannot read a configuration from {name}"))?;
         return Ok(Some(Inputs { file: Some((path.to_owned(), bytes)), ..Inputs::default() }));
     }
     if is_named_like_configuration(path) {

@@ -43,6 +43,8 @@ pub(super) fn read(from: &Path, from_log: Option<&Path>, target: Target, path: &
     anyhow::ensure!(!is_future, "--to-time is in the future; check its date and its time zone");
     let log = (!is_single_state).then(|| open_log(from, from_log)).transpose()?;
     let (subtree, zxid, written_at) = if subtree_file::is_subtree_file(from) {
+        // A fixed limit could reject a safety copy: the file is as large as the data.
+        ensure_available(from.metadata()?.len()).with_context(|| name.to_string())?;
         let (zxid, subtree) = subtree_file::decode(&std::fs::read(from)?, path).with_context(|| name.to_string())?;
         (subtree, zxid, None)
     } else {

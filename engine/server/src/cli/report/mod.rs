@@ -16,7 +16,7 @@ use archive::write_archive;
 use clap::{Args, value_parser};
 use collected::Collected;
 use ringkeeper_client::HostList;
-use ringkeeper_config::{Inputs, Problems, Settings};
+use ringkeeper_config::{Inputs, Problems, Settings, user_file};
 use ringkeeper_core::ids::WallMs;
 use ringkeeper_core::text::escape_controls_in_lines;
 use ringkeeper_host::date;
@@ -118,7 +118,7 @@ fn collect_from_ensemble(
 
 /// Reads a configuration file. Its problems appear in the output of `ringkeeper config`, which is in the archive.
 fn read_settings(file: &Path) -> anyhow::Result<Settings> {
-    let bytes = std::fs::read(file).with_context(|| file.display().to_string())?;
+    let bytes = user_file::read(file).with_context(|| file.display().to_string())?;
     let inputs = Inputs { file: Some((file.to_owned(), bytes)), ..Inputs::default() };
     Ok(Settings::resolve(&inputs, &mut Problems::default()))
 }

@@ -6,7 +6,7 @@ use crate::cli::offline::tree::count_by_kind;
 use crate::cli::zookeeper_limits::DEFAULT_MAX_BUFFER;
 use anyhow::Context as _;
 use clap::Args;
-use ringkeeper_config::{Config, Origin, origin};
+use ringkeeper_config::{Config, Origin, origin, user_file};
 use ringkeeper_connect::directories;
 use ringkeeper_core::text::escape_controls;
 use ringkeeper_core::tree::Tree;
@@ -102,7 +102,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
 }
 
 fn load_config(file: &Path) -> anyhow::Result<Config> {
-    let bytes = std::fs::read(file).with_context(|| file.display().to_string())?;
+    let bytes = user_file::read(file).with_context(|| file.display().to_string())?;
     let mut inputs =
         directories::command_inputs(Some((file.to_owned(), bytes)), Vec::new()).map_err(anyhow::Error::msg)?;
     // On a ZooKeeper host, the other variables describe the old server.
