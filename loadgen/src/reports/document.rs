@@ -2,13 +2,14 @@
 
 use crate::results::document::SCHEMA_VERSION;
 use anyhow::{Context, Result, ensure};
+use ringkeeper_config::user_file;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use std::path::Path;
 
 /// Fields of the environment that describe a directory and its disk.
 const DISK_FIELDS: [&str; 3] = ["data_directory", "file_system", "disk"];
-/// A larger file is rejected before it is read into memory.
+/// Size limit of a document.
 const MAX_FILE_BYTES: u64 = 256 << 20;
 
 /// A document, with the fields that all commands share.
@@ -25,10 +26,7 @@ pub struct Document {
 /// Reads a document for a report. Its environment keeps the description of the disk only if that disk was measured.
 pub fn read(path: &Path) -> Result<Document> {
     let file = path.display();
-    let error_context = || format!("cannot read {file}");
-    let size = std::fs::metadata(path).with_context(error_context)?.len();
-    ensure!(size <= MAX_FILE_BYTES, "{file} has {size} bytes: too large for a loadgen result");
-    let bytes = std::fs::read(path).with_context(error_context)?;
+    let bytes = user_file::read_at_most(path, MAX_FILE_BYTES).with_context(|| format!("cannot read {file}"))?;
     let value: Value = serde_json::from_slice(&bytes)
         .with_context(|| format!("{file} is not JSON: expected a file that loadgen wrote with --json"))?;
     let schema = value

@@ -11,6 +11,7 @@ use crate::servers::settings::Settings;
 use crate::servers::variant::{Software, System, Variant, VariantEntry, expand, file_name};
 use anyhow::{Context, Result, bail, ensure};
 use itertools::Itertools;
+use ringkeeper_config::user_file;
 use ringkeeper_connect::redact;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -65,7 +66,7 @@ struct File {
 impl Definition {
     pub fn read(args: &CompareArgs) -> Result<Definition> {
         let text = match &args.definition {
-            Some(path) => std::fs::read_to_string(installed::find(path))
+            Some(path) => user_file::read_to_string(installed::find(path))
                 .with_context(|| format!("cannot read {}", path.display()))?,
             None => String::new(),
         };

@@ -9,6 +9,7 @@ use anyhow::{Context, Result, bail};
 use clap::{Args, ValueEnum};
 use loadgen_driver::engine::Arrival;
 use loadgen_driver::workload::{Distribution, Mix, Sizes};
+use ringkeeper_config::user_file;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 use std::path::Path;
@@ -105,7 +106,7 @@ pub struct WorkloadSettings {
 impl WorkloadSettings {
     pub fn read(path: &Path) -> Result<WorkloadSettings> {
         let name = format!("workload {}", path.display());
-        let text = std::fs::read_to_string(installed::find(path)).context(name.clone())?;
+        let text = user_file::read_to_string(installed::find(path)).context(name.clone())?;
         let settings: WorkloadSettings = parse_toml(&text).context(name.clone())?;
         if settings.mix.is_some() && settings.read_ratio.is_some() {
             bail!("{name}: it has both mix and read-ratio: use only one of them");

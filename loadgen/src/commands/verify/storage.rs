@@ -2,10 +2,14 @@
 
 use super::history::{Entry, Op, OpRequest};
 use anyhow::{Context, Result};
+use ringkeeper_config::user_file;
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{BufRead, BufReader, BufWriter, Write};
+use std::io::{BufReader, BufWriter, Write};
 use std::path::{Path, PathBuf};
+
+/// Size limit of a file that is read: tens of millions of operations.
+const MAX_FILE_BYTES: u64 = 16 << 30;
 
 /// Collects entries in memory, and writes them to a file if there is one.
 #[derive(Default)]
@@ -66,9 +70,9 @@ impl History {
 /// Reads a history from a file.
 pub fn read_history(path: &Path) -> Result<Vec<Entry>> {
     let name = path.display();
-    let file = File::open(path).with_context(|| format!("cannot read {name}"))?;
+    let file = user_file::open(path, MAX_FILE_BYTES).with_context(|| format!("cannot read {name}"))?;
     let mut entries = Vec::new();
-    for (index, line) in BufReader::new(file).lines().enumerate() {
+    for (index, line) in user_file::lines(BufReader::new(file)).enumerate() {
         let line = line.with_context(|| format!("cannot read {name}"))?;
         let number = index + 1;
         let entry = serde_json::from_str(&line)
