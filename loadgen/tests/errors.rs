@@ -41,6 +41,28 @@ fn disconnect_or_protocol_violation_fails_the_run_and_keeps_its_results() {
 }
 
 #[test]
+fn oversized_files_are_rejected_with_their_name_and_the_limit() {
+    let dir = tempfile::tempdir().unwrap();
+    let sparse = dir.path().join("sparse");
+    fs::File::create(&sparse).unwrap().set_len((16 << 30) + 1).unwrap();
+    let (sparse, output) = (sparse.to_str().unwrap(), dir.path().join("output"));
+    let compare = format!("compare -o {}", output.display());
+    for (command, file, limit) in [
+        ("run -s", "/dev/zero", "4 MiB"),
+        ("run --workload", "/dev/zero", "4 MiB"),
+        (compare.as_str(), "/dev/zero", "4 MiB"),
+        ("report", sparse, "256 MiB"),
+        ("verify --check", "/dev/zero", "64 MiB"),
+        ("verify --check", sparse, "16 GiB"),
+    ] {
+        let ran = loadgen(&format!("{command} {file}"));
+        assert!(matches!(ran.status, Some(1 | 2)), "{command}: {ran:#?}");
+        let message = format!("is too large (limit: {limit})");
+        assert!(ran.stderr.contains(file) && ran.stderr.contains(&message), "{command}: {ran:#?}");
+    }
+}
+
+#[test]
 fn handshake_failures_get_distinct_errors() {
     for (handshake, timeout, message) in [
         (Handshake::Close, 1, "maxClientCnxns"),

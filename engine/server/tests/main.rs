@@ -22,6 +22,7 @@ mod directories;
 mod documents;
 mod ensemble;
 mod executors;
+mod file_sizes;
 mod getting_started;
 mod identities;
 mod import_findings;
