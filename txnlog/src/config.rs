@@ -99,7 +99,7 @@ settings! {
         /// Pause between attempts to prepare a segment on a full disk.
         pub retry_after: Duration = Duration::from_secs(1),
         /// Bytes per second at which a coming segment is filled with zeros in the background, until half of the current
-        /// one is used up. Commits share the disk: their p99 latency was 50 ms at 256 MiB/s, and 19 ms at this default.
+        /// one is used. Commits share the disk: their p99 latency was 50 ms at 256 MiB/s, and 19 ms at this default.
         pub prepare_rate: u64 = 32 << 20,
         /// Average batch size from which new segments are not zero-filled. Zeros double the bytes that are written;
         /// without them, each batch waits for two more requests, for the file system's journal. On a volume with

@@ -9,15 +9,25 @@ use crate::fsync::{sync_before_rename, sync_dir};
 use crate::space::RESERVE_SEGMENTS;
 use crate::writer::{PrepareOp, WriteError, WriteOp};
 use std::io;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
+/// Is called before each write of zeros, with its size, and may sleep. `Break` ends the fill, if the rest of the file
+/// is reserved.
+pub(crate) type Pace<'a> = &'a mut dyn FnMut(u64) -> ControlFlow<()>;
+
+/// A [`Pace`] that neither sleeps nor ends the fill.
+pub(crate) fn unpaced(_bytes: u64) -> ControlFlow<()> {
+    ControlFlow::Continue(())
+}
+
 /// Creates a segment from zeros, or recycles an old one with a new header. It gets its final name when it is complete
-/// and durable. `pace` gets the size of each write, and may sleep.
+/// and durable.
 pub(crate) fn prepare(
     disk: &dyn Disk,
     op: &PrepareOp,
     bug: InjectedBug,
-    pace: &mut dyn FnMut(u64),
+    pace: Pace<'_>,
 ) -> Result<Arc<dyn DiskFile>, WriteError> {
     create(disk, op, bug, pace).map_err(|error| {
         if !is_full(&error) {
@@ -55,12 +65,12 @@ pub(crate) fn recreate(disk: &dyn Disk, op: &WriteOp, bug: InjectedBug) -> io::R
     );
     let (segment, generation, len) = (op.segment, op.batch.header.generation, op.segment_len);
     let prepare = PrepareOp { segment, generation, len, reuse: None, filled: false, urgent: true };
-    create(disk, &prepare, bug, &mut |_| {}).map(drop)
+    create(disk, &prepare, bug, &mut unpaced).map(drop)
 }
 
 /// Like [`prepare`], at once and for a caller that cannot continue without the segment.
 pub(crate) fn prepare_now(disk: &dyn Disk, op: &PrepareOp, bug: InjectedBug) -> Result<Arc<dyn DiskFile>, OpenError> {
-    prepare(disk, op, bug, &mut |_| {}).map_err(|e| {
+    prepare(disk, op, bug, &mut unpaced).map_err(|e| {
         let source = match e {
             WriteError::NoSpace => io::Error::from(io::ErrorKind::StorageFull),
             WriteError::Failed(e) => io::Error::other(e),
@@ -69,12 +79,7 @@ pub(crate) fn prepare_now(disk: &dyn Disk, op: &PrepareOp, bug: InjectedBug) -> 
     })
 }
 
-fn create(
-    disk: &dyn Disk,
-    op: &PrepareOp,
-    bug: InjectedBug,
-    pace: &mut dyn FnMut(u64),
-) -> io::Result<Arc<dyn DiskFile>> {
+fn create(disk: &dyn Disk, op: &PrepareOp, bug: InjectedBug, pace: Pace<'_>) -> io::Result<Arc<dyn DiskFile>> {
     let tmp = segment_tmp_name(op.segment);
     let is_reused = match op.reuse.map(|old| disk.rename(&segment_name(old), &tmp)) {
         Some(Ok(())) => true,
@@ -100,8 +105,13 @@ fn create(
         file
     } else {
         let file = disk.create(&tmp)?;
-        let reads_as_zeros = file.reserve(op.len)?;
-        if op.filled || !reads_as_zeros {
+        if !file.reserve(op.len)? {
+            // Only the zeros give the file its length.
+            write_zeros(&*file, BLOCK as u64, op.len, &mut |bytes| {
+                let _ = pace(bytes);
+                ControlFlow::Continue(())
+            })?;
+        } else if op.filled {
             write_zeros(&*file, BLOCK as u64, op.len, pace)?;
         }
         file
@@ -123,13 +133,15 @@ pub(crate) fn delete(disk: &dyn Disk, segment: u64, bug: InjectedBug) -> io::Res
     sync_dir(disk, bug)
 }
 
-pub(crate) fn write_zeros(file: &dyn DiskFile, from: u64, to: u64, pace: &mut dyn FnMut(u64)) -> io::Result<()> {
+pub(crate) fn write_zeros(file: &dyn DiskFile, from: u64, to: u64, pace: Pace<'_>) -> io::Result<()> {
     let zeros = zeros(REQUEST_BYTES.min((to - from) as usize));
     let mut at = from;
     while at < to {
         let len = zeros.len().min((to - at) as usize);
+        if pace(len as u64).is_break() {
+            break;
+        }
         file.write_at(at, &zeros[..len])?;
-        pace(len as u64);
         at += len as u64;
     }
     Ok(())
@@ -151,7 +163,7 @@ mod tests {
     }
 
     fn run(disk: &SimDisk, op: &PrepareOp) -> Result<(), WriteError> {
-        prepare(disk, op, InjectedBug::default(), &mut |_| {}).map(drop)
+        prepare(disk, op, InjectedBug::default(), &mut unpaced).map(drop)
     }
 
     #[test]
@@ -202,11 +214,30 @@ mod tests {
         let disk = crate::disk::FsDisk::open(dir.path()).unwrap();
         let mut written = 0;
         let op = PrepareOp { filled: false, ..op(1, None) };
-        prepare(&*disk, &op, InjectedBug::default(), &mut |bytes| written += bytes).unwrap();
+        prepare(&*disk, &op, InjectedBug::default(), &mut |bytes| {
+            written += bytes;
+            unpaced(bytes)
+        })
+        .unwrap();
         let content = std::fs::read(dir.path().join(segment_name(1))).unwrap();
         assert_eq!(SegmentHeader::parse(&content, &segment_name(1), op.len).unwrap().sequence, 1);
         assert!(content.len() as u64 == op.len && content[BLOCK..].iter().all(|&b| b == 0));
         // A file system that reserves nothing gets its zeros.
         assert!(written == 0 || written == op.len - BLOCK as u64);
+    }
+
+    #[test]
+    fn a_fill_ends_early_only_if_the_rest_is_reserved() {
+        let (dir, op) = (tempfile::tempdir().unwrap(), PrepareOp { len: 4 * REQUEST_BYTES as u64, ..op(1, None) });
+        let real: Arc<dyn Disk> = crate::disk::FsDisk::open(dir.path()).unwrap();
+        for disk in [&*real, &SimDisk::new(0)] {
+            let can_reserve = disk.create("probe").unwrap().reserve(op.len).unwrap();
+            let mut calls = 0;
+            let file = prepare(disk, &op, InjectedBug::default(), &mut |_| {
+                calls += 1;
+                if calls < 2 { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            });
+            assert_eq!((calls, file.unwrap().len().unwrap()), (if can_reserve { 2 } else { 4 }, op.len));
+        }
     }
 }

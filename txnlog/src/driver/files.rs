@@ -6,7 +6,7 @@ use crate::config::LogConfig;
 use crate::disk::{Disk, DiskFile};
 use crate::format::segment_name;
 use crate::fsync::sync_file;
-use crate::segment;
+use crate::segment::{self, Pace};
 use crate::writer::{Done, LogOp, WriteError, WriteOp};
 use std::collections::BTreeMap;
 use std::io;
@@ -34,8 +34,8 @@ impl Files {
         Files { is_buffered, buf: WriteBuffer::on_huge_page(), ..Files::new(disk, config.bug) }
     }
 
-    /// Executes a request. While a segment is zero-filled, `pace` gets the size of each write, and may sleep.
-    pub(super) fn execute(&mut self, op: LogOp, pace: &mut dyn FnMut(u64)) -> Done {
+    /// Executes a request.
+    pub(super) fn execute(&mut self, op: LogOp, pace: Pace<'_>) -> Done {
         match op {
             LogOp::Write(op) => {
                 let result = self.write(&op).and_then(|()| if op.sync { self.sync(op.segment) } else { Ok(()) });
@@ -43,8 +43,13 @@ impl Files {
             }
             LogOp::Sync { id, segment } => Done::Sync { id, result: self.sync(segment).map_err(|e| e.to_string()) },
             LogOp::Prepare(op) => {
-                let result = segment::prepare(&*self.disk, &op, self.bug, pace).map(drop);
-                Done::Prepared { segment: op.segment, result }
+                let mut is_cut_short = false;
+                let result = segment::prepare(&*self.disk, &op, self.bug, &mut |bytes| {
+                    let flow = pace(bytes);
+                    is_cut_short |= flow.is_break();
+                    flow
+                });
+                Done::Prepared { segment: op.segment, is_cut_short, result: result.map(drop) }
             }
             LogOp::Delete { segment } => {
                 let result = segment::delete(&*self.disk, segment, self.bug).map_err(|e| e.to_string());

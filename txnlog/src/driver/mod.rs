@@ -18,7 +18,7 @@ pub use threads::ThreadDevice;
 pub use uring::UringDevice;
 
 use crate::disk::FsDisk;
-use crate::writer::LogOp;
+use crate::writer::{LogOp, Urgency};
 
 /// Returns true if the calling executor can write a log in this directory through io_uring. Otherwise it logs why the
 /// driver `thread` is used instead.
@@ -43,7 +43,6 @@ pub trait LogDevice {
     /// Continues the requests that have waited for one of the driver's threads.
     fn poll(&mut self) {}
 
-    /// Prepares segments without a rate limit until the next `Prepare` or `Delete`: the log waits for one, or soon
-    /// will.
-    fn hurry(&mut self) {}
+    /// Raises the urgency of the segment that is being prepared, until the next `Prepare` or `Delete`.
+    fn hurry(&mut self, _urgency: Urgency) {}
 }

@@ -44,9 +44,9 @@ impl OpenSegments {
     /// Opens a segment as soon as it is prepared, so that a failure is reported as a failed preparation, which the log
     /// can retry. Other results pass through unchanged.
     pub(super) fn open_prepared(&self, done: Done) -> Done {
-        let Done::Prepared { segment, result: Ok(()) } = done else { return done };
+        let Done::Prepared { segment, is_cut_short, result: Ok(()) } = done else { return done };
         let result = self.open(segment).map_err(|error| WriteError::Failed(format!("opening it: {error}")));
-        Done::Prepared { segment, result }
+        Done::Prepared { segment, is_cut_short, result }
     }
 
     /// Recreates the segment if it was deleted after it was opened: its first batch must not go into an unlinked file.

@@ -6,8 +6,9 @@ use super::{Completion, Completions};
 use crate::config::LogConfig;
 use crate::disk::{BackgroundDisk, Disk};
 use crate::pacer::Pacer;
-use crate::writer::{Done, LogOp, WriteOp};
+use crate::writer::{Done, LogOp, Urgency, WriteOp};
 use std::io;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -20,7 +21,9 @@ const MAX_CATCH_UP: Duration = Duration::from_millis(40);
 /// Zero-fills segments at a limited rate, so that this does not slow down commits.
 pub(super) struct Preparer {
     thread: Worker<LogOp>,
-    /// Lifts the rate limit, and the rule for background I/O. It guards no other data, so `Relaxed` is enough.
+    /// See [`Urgency::Soon`]. The flags guard no other data, so `Relaxed` is enough.
+    skips_pacing: Arc<AtomicBool>,
+    /// See [`Urgency::Now`]. It also lifts the rule for background I/O, for a fill that cannot end early.
     is_urgent: Arc<AtomicBool>,
     /// See [`Preparer::on_write`].
     has_commit: Arc<AtomicBool>,
@@ -39,24 +42,26 @@ impl Preparer {
         let has_commit = Arc::new(AtomicBool::new(false));
         let disk = BackgroundDisk::for_log(disk, Arc::clone(&is_urgent), Arc::clone(&has_commit));
         let mut files = Files::new(disk, config.bug);
-        let skips_pacing = Arc::clone(&is_urgent);
+        let skips_pacing = Arc::new(AtomicBool::new(false));
+        let (is_unpaced, is_ended) = (Arc::clone(&skips_pacing), Arc::clone(&is_urgent));
         let thread = Worker::start("log-prepare", move |op| {
             let mut due_at = Instant::now();
             let mut pace = |bytes| {
                 let now = Instant::now();
-                due_at = due_at.max(now - MAX_CATCH_UP) + Pacer::new(rate).pause(bytes, Duration::ZERO);
-                if !skips_pacing.load(Ordering::Relaxed) {
+                if !is_unpaced.load(Ordering::Relaxed) {
                     std::thread::sleep(due_at.saturating_duration_since(now).min(MAX_PACING_SLEEP));
                 }
+                due_at = due_at.max(now - MAX_CATCH_UP) + Pacer::new(rate).pause(bytes, Duration::ZERO);
+                if is_ended.load(Ordering::Relaxed) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
             };
             completions.push(Completion::Log(map_result(files.execute(op, &mut pace))));
         })?;
-        Ok(Preparer { thread, is_urgent, has_commit })
+        Ok(Preparer { thread, skips_pacing, is_urgent, has_commit })
     }
 
     /// Takes a [`LogOp::Prepare`] or [`LogOp::Delete`].
     pub(super) fn submit(&self, op: LogOp) {
-        self.is_urgent.store(matches!(&op, LogOp::Prepare(p) if p.urgent), Ordering::Relaxed);
+        self.hurry(if matches!(&op, LogOp::Prepare(p) if p.urgent) { Urgency::Now } else { Urgency::Later });
         self.thread.submit(op);
     }
 
@@ -67,15 +72,16 @@ impl Preparer {
         }
     }
 
-    /// Lifts the limit on the rate until the next request.
-    pub(super) fn hurry(&self) {
-        self.is_urgent.store(true, Ordering::Relaxed);
+    /// Sets the urgency until the next request.
+    pub(super) fn hurry(&self, urgency: Urgency) {
+        self.skips_pacing.store(urgency != Urgency::Later, Ordering::Relaxed);
+        self.is_urgent.store(urgency == Urgency::Now, Ordering::Relaxed);
     }
 }
 
 impl Drop for Preparer {
     fn drop(&mut self) {
         // Dropping the worker waits for the segment that is being prepared.
-        self.hurry();
+        self.hurry(Urgency::Now);
     }
 }

@@ -111,7 +111,7 @@ impl SimDevice {
             inner.write(index)
         } else if let Some(&queue) = fronts.get(index - writes) {
             let op = inner.queues[queue].pop_front().expect("a request was just seen");
-            Some(inner.files.execute(op, &mut |_| {}))
+            Some(inner.files.execute(op, &mut crate::segment::unpaced))
         } else {
             inner.step_job(index - writes - fronts.len());
             None

@@ -7,7 +7,7 @@ use super::{Completion, Completions, LogDevice};
 use crate::config::LogConfig;
 use crate::disk::{Disk, DiskFile};
 use crate::fsync::sync_file;
-use crate::writer::{Done, LogOp, WriteOp};
+use crate::writer::{Done, LogOp, Urgency, WriteOp};
 use std::io;
 use std::sync::Arc;
 
@@ -44,7 +44,7 @@ impl ThreadDevice {
                 _ => {}
             }
             let includes_fsync = matches!(op, LogOp::Write(WriteOp { sync: true, .. }));
-            let done = files.execute(op, &mut |_| {});
+            let done = files.execute(op, &mut crate::segment::unpaced);
             if includes_fsync && !sync_delay.is_zero() {
                 std::thread::sleep(sync_delay);
             }
@@ -77,7 +77,7 @@ impl LogDevice for ThreadDevice {
         }
     }
 
-    fn hurry(&mut self) {
-        self.preparer.hurry();
+    fn hurry(&mut self, urgency: Urgency) {
+        self.preparer.hurry(urgency);
     }
 }

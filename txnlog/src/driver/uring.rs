@@ -12,7 +12,7 @@ use crate::config::{DriverKind, LogConfig};
 use crate::disk::FsDisk;
 use crate::error::{IoContext, OpenError};
 use crate::format::segment_name;
-use crate::writer::{Done, LogOp, WriteOp};
+use crate::writer::{Done, LogOp, Urgency, WriteOp};
 use io_uring::squeue;
 use ringkeeper_runtime::{Runtime, Task};
 use rustix::time::{ClockId, Timespec, clock_gettime};
@@ -135,8 +135,8 @@ impl LogDevice for UringDevice {
         }
     }
 
-    fn hurry(&mut self) {
-        self.preparer.hurry();
+    fn hurry(&mut self, urgency: Urgency) {
+        self.preparer.hurry(urgency);
     }
 }
 

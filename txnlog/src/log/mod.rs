@@ -51,7 +51,7 @@ use crate::reader::{ReadOutcome, ReadTicket};
 use crate::recovery::{Dirs, Recovery, RecoveryParts, Repaired};
 use crate::sim::SimDevice;
 use crate::snapshot::StateCheck;
-use crate::writer::{Done, LogMetrics, LogWriter, WriteError};
+use crate::writer::{Done, LogMetrics, LogWriter, Urgency, WriteError};
 use epoch_record::Saving;
 use files::FileCheck;
 use reserve::Allocation;
@@ -339,8 +339,8 @@ impl Log {
         }
         self.record_newest_segment();
         self.check_files(now);
-        if self.writer.needs_segment_soon() {
-            self.device.hurry();
+        if let urgency @ (Urgency::Soon | Urgency::Now) = self.writer.segment_urgency() {
+            self.device.hurry(urgency);
         }
         self.report_changes(events);
         self.has_work = self.has_background_work();
@@ -386,7 +386,7 @@ impl Log {
     }
 
     fn report_failed_segment(&self, done: &Done) {
-        if let Done::Prepared { segment, result: Err(WriteError::Failed(error)) } = done {
+        if let Done::Prepared { segment, result: Err(WriteError::Failed(error)), .. } = done {
             let file = self.dirs.log.describe(&segment_name(*segment));
             tracing::error!(
                 file,

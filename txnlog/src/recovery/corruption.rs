@@ -152,7 +152,7 @@ impl Recovery {
         move_aside(&**data, discarded.map(|candidate| &*candidate.name), bug)?;
         let segment = &self.segments[index];
         let wiped = segment.file().and_then(|file| {
-            write_zeros(&*file, expected.offset, segment.header.usable_len(), &mut |_| {})?;
+            write_zeros(&*file, expected.offset, segment.header.usable_len(), &mut crate::segment::unpaced)?;
             sync_file(&*file, bug)
         });
         wiped.context(|| format!("wiping {} from offset {}", log.describe(&segment.name), expected.offset))?;

@@ -185,7 +185,7 @@ impl Recovery {
         let file = segment.file().context(|| describe("opening"))?;
         inject_bug!(self.log_config.bug, TailNotWiped => must_wipe = false);
         if must_wipe {
-            write_zeros(&*file, expected.offset, segment.header.usable_len(), &mut |_| {})
+            write_zeros(&*file, expected.offset, segment.header.usable_len(), &mut crate::segment::unpaced)
                 .context(|| describe("wiping"))?;
         }
         inject_bug!(self.log_config.bug, RecoveredTailNotSynced => return Ok(()));

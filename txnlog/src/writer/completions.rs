@@ -19,7 +19,10 @@ impl LogWriter {
             Done::Write { result: Err(WriteError::Failed(e)), .. } => ("writing a batch".into(), e),
             Done::Sync { id, result: Ok(()) } => return self.on_sync_done(id),
             Done::Sync { result: Err(e), .. } => ("syncing a segment".into(), e),
-            Done::Prepared { segment, result } => {
+            Done::Prepared { segment, is_cut_short, result } => {
+                if is_cut_short {
+                    self.segments.mark_unfilled(segment);
+                }
                 return self.segments.on_prepared(segment, result, self.now, self.config.retry_after);
             }
             Done::Deleted { result: Ok(()), .. } => {

@@ -21,7 +21,7 @@ mod tests;
 mod truncation;
 
 pub use metrics::LogMetrics;
-pub use ops::{BatchWrite, Done, LogOp, PrepareOp, WriteError, WriteOp};
+pub use ops::{BatchWrite, Done, LogOp, PrepareOp, Urgency, WriteError, WriteOp};
 pub use segments::{Chain, CurrentSegment, FirstBatch, SegmentStart, ValidSegment};
 pub(crate) use syncs::MAX_UNSYNCED_BYTES;
 
@@ -323,10 +323,17 @@ impl LogWriter {
         self.must_rotate() && !self.segments.next_is_ready()
     }
 
-    /// Returns true if appended transactions wait for the next segment, or soon may.
-    pub fn needs_segment_soon(&self) -> bool {
-        let half_used = self.segments.current().is_some_and(|current| 2 * current.offset > current.header.len);
-        !self.segments.next_is_ready() && (half_used || self.must_rotate())
+    /// Returns how soon the next segment is needed. Its fill ends with a quarter of the current one left, because its
+    /// fsync and its rename still queue behind the commits.
+    pub fn segment_urgency(&self) -> Urgency {
+        let quarters_used = self.segments.current().map_or(0, |current| 4 * current.offset / current.header.len);
+        match quarters_used {
+            _ if self.segments.next_is_ready() => Urgency::Later,
+            _ if self.must_rotate() => Urgency::Now,
+            0 | 1 => Urgency::Later,
+            2 => Urgency::Soon,
+            _ => Urgency::Now,
+        }
     }
 
     /// Returns true if appended transactions wait for space on a full disk, and no other write or sync is in flight.

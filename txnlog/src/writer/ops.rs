@@ -53,8 +53,19 @@ pub struct PrepareOp {
     /// Fill the segment with zeros first, because commits will wait for small writes: each write to a block that was
     /// never written would also change the file system's metadata.
     pub filled: bool,
-    /// The log waits for the segment: no limit on the rate.
+    /// The log waits for the segment: see [`Urgency::Now`].
     pub urgent: bool,
+}
+
+/// How soon the writer needs the segment that is being prepared.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Urgency {
+    /// It is filled at a limited rate.
+    Later,
+    /// It is filled as fast as the rule for background I/O allows.
+    Soon,
+    /// Its fill ends, and the rest stays reserved.
+    Now,
 }
 
 /// A range of an appended batch.
@@ -119,8 +130,9 @@ pub enum Done {
     Write { id: u64, result: Result<(), WriteError> },
     /// Completes [`LogOp::Sync`].
     Sync { id: u64, result: Result<(), String> },
-    /// Completes [`LogOp::Prepare`]: the segment is on the disk under its final name.
-    Prepared { segment: u64, result: Result<(), WriteError> },
+    /// Completes [`LogOp::Prepare`]: the segment is on the disk under its final name. `is_cut_short`: its fill was
+    /// asked to end early.
+    Prepared { segment: u64, is_cut_short: bool, result: Result<(), WriteError> },
     /// Completes [`LogOp::Delete`].
     Deleted { segment: u64, result: Result<(), String> },
 }

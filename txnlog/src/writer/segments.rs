@@ -219,9 +219,17 @@ impl Segments {
 
     /// Returns true if the current segment is not filled, although commits now wait for small writes.
     pub(crate) fn should_skip_rest(&self, config: &LogConfig) -> bool {
+        let is_unfilled = |sequence| self.unfilled.contains(&sequence);
+        // Batches that have outrun the fill of the next segment are better off in this one, which can then be reused.
+        let eighths = || if is_unfilled(self.chain.next_sequence) { 1 } else { 6 };
         !config.durability.defers_fsync()
-            && self.average_batch_bytes < config.large_write_bytes / 4 * 3
-            && self.chain.current.is_some_and(|current| self.unfilled.contains(&current.header.sequence))
+            && self.chain.current.is_some_and(|current| is_unfilled(current.header.sequence))
+            && self.average_batch_bytes < config.large_write_bytes / 8 * eighths()
+    }
+
+    /// Notes that the fill of a segment has ended early.
+    pub(crate) fn mark_unfilled(&mut self, sequence: u64) {
+        self.unfilled.insert(sequence);
     }
 
     /// Returns true if the next segment is ready, and less than `1 / fraction` of the current one is left.

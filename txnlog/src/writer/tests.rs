@@ -172,6 +172,42 @@ fn fast_and_degraded_disks_and_large_backlogs_get_one_write() {
     assert_eq!(run(4, parallel(20 * MS), Load::Clients(1_000)).max_in_flight, 1);
 }
 
+/// Returns the numbers of batches in the first segments, if every fill ends when the writer asks for that.
+fn batches_per_segment(batch_bytes: usize) -> Vec<usize> {
+    let config =
+        LogConfig { segment_bytes: 1 << 20, large_write_bytes: 64 << 10, seal_after: None, ..LogConfig::default() };
+    let tail = Tail { chain: Chain { next_sequence: 1, ..Chain::default() }, next_batch: 1, ..Tail::default() };
+    let (mut writer, mut counts, mut preparing) = (LogWriter::new(config, tail, 1, Instant(0)), vec![0; 6], None);
+    while counts[5] == 0 {
+        if writer.is_idle() {
+            writer.append(Arc::new(batch(writer.appended().0, &[batch_bytes - 1000])));
+        }
+        if writer.segments.take_request() {
+            writer.segments.allow_next();
+        }
+        if let Some(segment) = preparing.take_if(|_| writer.segment_urgency() == Urgency::Now) {
+            writer.on_completion(Done::Prepared { segment, is_cut_short: true, result: Ok(()) });
+        }
+        for op in std::iter::from_fn(|| writer.poll_op()).collect::<Vec<_>>() {
+            match op {
+                LogOp::Prepare(op) => preparing = Some(op.segment),
+                LogOp::Write(op) => {
+                    counts[op.segment as usize] += 1;
+                    writer.on_completion(Done::Write { id: op.id, result: Ok(()) });
+                }
+                other => panic!("{other:?}"),
+            }
+        }
+    }
+    counts[2..5].to_vec()
+}
+
+#[test]
+fn only_small_batches_skip_the_rest_of_a_segment_whose_fill_was_cut_short() {
+    assert_eq!(batches_per_segment(32 << 10), [31; 3]);
+    assert_eq!(batches_per_segment(4 << 10), [191; 3]);
+}
+
 #[test]
 fn writes_in_flight_reach_the_limit_and_do_not_exceed_it() {
     for limit in [1, 2, 4, 16] {

@@ -402,7 +402,7 @@ fn bytes_behind_estimates_a_readers_backlog() {
 }
 
 #[test]
-fn next_segment_becomes_urgent_once_the_current_one_is_half_full() {
+fn next_segment_becomes_more_urgent_as_the_current_one_fills() {
     let mut bench = Bench::new(&config(64 << 10), 1);
     // A header block, and a block for each batch; the next one goes into another segment.
     bench.append(1, 14, 100);
@@ -416,11 +416,11 @@ fn next_segment_becomes_urgent_once_the_current_one_is_half_full() {
             bench.poll();
         }
         assert_eq!(bench.log.durable(), Zxid(zxid));
-        hurried.push(bench.log.writer().needs_segment_soon());
+        hurried.push(bench.log.writer().segment_urgency());
     }
-    assert_eq!(hurried.iter().position(|hurried| *hurried), Some(7));
+    assert_eq!(hurried, [&[Urgency::Later; 6][..], &[Urgency::Soon; 4], &[Urgency::Now; 4]].concat());
     bench.settle();
-    assert!(!bench.log.writer().needs_segment_soon(), "it is there");
+    assert_eq!(bench.log.writer().segment_urgency(), Urgency::Later, "it is there");
 }
 
 /// Segments are used again while a read has one open, and before it opens one.
