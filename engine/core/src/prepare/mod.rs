@@ -191,10 +191,11 @@ impl<'a> Prepare<'a> {
             return 0;
         }
         let all = roots.len();
+        let znodes: usize = roots.iter().map(|root| self.tree.znodes_to_count(&root[..root.len() - 1])).sum();
         roots.sort_unstable();
         roots.dedup_by(|root, outer| root.starts_with(&**outer));
         let repeated = all - roots.len();
-        self.overlay.charge((1 + repeated as Work) * self.tree.node_count() as Work * work::NODE);
+        self.overlay.charge(znodes.min((1 + repeated) * self.tree.node_count()) as Work * work::NODE);
         repeated
     }
 

@@ -27,6 +27,9 @@ const STATS: &str = "zookeeper_stats";
 /// Larger numbers in a text are ignored: counting on from them must not overflow.
 const NUMBER_MAX: u64 = 1 << 62;
 
+/// Znodes of a subtree that are counted to estimate the cost of its quota.
+const PROBED_ZNODES: usize = 16_384;
+
 /// Hard limits and usage of the deepest quota above a node. Of limits, -1 means none.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct QuotaUse<'a> {
@@ -271,6 +274,16 @@ impl Tree {
             self.quotas.visited.store(visited + count as u64 + 1, Ordering::Relaxed);
             (count + 1, bytes + self.slab[slot].data_len() as i64)
         })
+    }
+
+    /// Returns an upper bound of the znodes that a new quota on `root` would visit. A large subtree counts as
+    /// the whole tree.
+    pub(crate) fn znodes_to_count(&self, root: &str) -> usize {
+        let top = self.get(root).map(|node| node.slot).filter(|top| self.slab[*top].parent() != ROOT);
+        match top.map_or(0, |top| self.subtree(top).take(PROBED_ZNODES).count()) {
+            PROBED_ZNODES => self.node_count(),
+            few => few,
+        }
     }
 
     /// Starts a new stats leaf with the current usage.
