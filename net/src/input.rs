@@ -14,6 +14,7 @@ use crate::sockets::{InputMemory, MemoryLimits, Pool, SCRATCH_BYTES, Sockets};
 use ringkeeper_base::work::Work;
 use ringkeeper_protocol::ids::ConnId;
 use std::rc::Rc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 /// Bytes of one read; a reservation up to this size is short. A long frame is read in steps of up to [`SCRATCH_BYTES`].
@@ -84,7 +85,7 @@ impl Sockets {
             }
             let bytes = length + framer.trace_limit();
             let pool = &mut input.pools[pool_index(bytes)];
-            if !pool.waiting.is_empty() || pool.reserved >= limits.pool_limit(pool_index(bytes)) {
+            if !pool.waiting.is_empty() || !self.has_room(pool, pool_index(bytes)) {
                 if !conn.input.get().waiting {
                     conn.update_input(|state| state.waiting = true);
                     pool.waiting.push(conn.peer.ip(), conn.token);
@@ -93,7 +94,7 @@ impl Sockets {
                 return ReadDecision::Wait;
             }
             framer.reserve(bytes);
-            grant(conn, pool, bytes);
+            self.grant(conn, pool, bytes);
         }
         if input.allowance == 0 {
             throttle(conn, input);
@@ -136,6 +137,9 @@ impl Sockets {
         // `grant` records new reservations, so a difference means that the old one was released.
         if reserved != before.reserved {
             input.pools[pool_index(before.reserved)].reserved -= before.reserved;
+            if pool_index(before.reserved) == LONG_POOL {
+                self.config.limiter.long_frame_bytes.fetch_sub(before.reserved, Relaxed);
+            }
             self.grant_waiting(input);
         }
     }
@@ -148,10 +152,28 @@ impl Sockets {
         self.account_input(conn);
     }
 
+    fn has_room(&self, pool: &Pool, index: usize) -> bool {
+        let limits = self.limits.get();
+        let fits_server = || self.config.limiter.long_frame_bytes.load(Relaxed) < limits.all_long_frames;
+        pool.reserved < limits.pool_limit(index) && (index == SHORT_POOL || fits_server())
+    }
+
+    fn grant(&self, conn: &Connection, pool: &mut Pool, bytes: usize) {
+        pool.reserved += bytes;
+        if pool_index(bytes) == LONG_POOL {
+            self.config.limiter.long_frame_bytes.fetch_add(bytes, Relaxed);
+        }
+        // A new reservation passes the next check of progress, which may come at once.
+        conn.update_input(|state| {
+            state.reserved = bytes;
+            state.progress_bytes = MIN_PROGRESS_BYTES;
+        });
+    }
+
     fn grant_waiting(&self, input: &mut InputMemory) {
         let limits = self.limits.get();
         for (index, pool) in input.pools.iter_mut().enumerate() {
-            while pool.reserved < limits.pool_limit(index)
+            while self.has_room(pool, index)
                 && let Some((address, token)) = pool.waiting.pop()
             {
                 let conn = self.table.borrow().by_token(token).expect("a removed connection does not wait");
@@ -162,7 +184,7 @@ impl Sockets {
                 if length <= limits.longest_frame {
                     let bytes = length + framer.trace_limit();
                     framer.reserve(bytes);
-                    grant(&conn, pool, bytes);
+                    self.grant(&conn, pool, bytes);
                     pool.waiting.charge(address, token, bytes as Work);
                 }
                 self.rearm(&conn);
@@ -217,15 +239,6 @@ impl Sockets {
         };
         self.table.borrow().iter().filter(is_blocked).for_each(|conn| mark_alive(conn.id));
     }
-}
-
-fn grant(conn: &Connection, pool: &mut Pool, bytes: usize) {
-    pool.reserved += bytes;
-    // A new reservation passes the next check of progress, which may come at once.
-    conn.update_input(|state| {
-        state.reserved = bytes;
-        state.progress_bytes = MIN_PROGRESS_BYTES;
-    });
 }
 
 fn throttle(conn: &Connection, input: &mut InputMemory) {

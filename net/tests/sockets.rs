@@ -225,7 +225,7 @@ fn concurrent_tls_handshakes_are_limited() {
 
 /// Memory for one long frame at a time.
 const LITTLE: MemoryLimits =
-    MemoryLimits { input: 256 << 10, longest_frame: 256 << 10, input_per_tick: 64 << 10, accepts_long_frames: true };
+    MemoryLimits { input: 256 << 10, longest_frame: 256 << 10, input_per_tick: 64 << 10, ..MemoryLimits::NONE };
 
 #[test]
 fn frames_that_exceed_the_memory_limit_together_are_received_sequentially() {
@@ -273,6 +273,25 @@ fn short_frames_continue_while_long_ones_are_not_accepted() {
     [5, 3_000, 30_000].into_iter().for_each(|size| echoes(&mut other, &vec![1; size]));
     waiting.set_nonblocking(true).unwrap();
     assert_eq!(waiting.read(&mut [0]).unwrap_err().kind(), io::ErrorKind::WouldBlock);
+}
+
+#[test]
+fn a_long_frame_waits_for_those_of_other_executors() {
+    let (config, limits) = (config(), MemoryLimits { all_long_frames: 40_000, ..MemoryLimits::NONE });
+    let servers = [(); 2].map(|()| start_limited(config.clone(), ListenerProtocol::Plain, limits));
+    let long = frame(&[7; 40_000]);
+    let mut streams = servers.each_ref().map(|server| TcpStream::connect(server.addr).unwrap());
+    streams[0].write_all(&long[..39_000]).unwrap();
+    // Each echo takes an iteration, in which the first executor reads on.
+    let mut other = TcpStream::connect(servers[0].addr).unwrap();
+    (0..10).for_each(|_| echoes(&mut other, b"short"));
+    streams[1].write_all(&long).unwrap();
+    wait_until_counted(&servers[1], |stats| stats.held_back == 1);
+    streams[0].write_all(&long[39_000..]).unwrap();
+    for stream in &mut streams {
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        assert_eq!(read_frame(stream).unwrap(), [7; 40_000]);
+    }
 }
 
 #[test]

@@ -162,7 +162,7 @@ settings! {
         pub rate: u64 = 128 << 20,
         /// A snapshot is loaded on all cores.
         pub parallel: bool = true,
-        /// Most bytes of state that are loaded at once, unless that is less than a block.
+        /// Most bytes that are loaded or written at once, unless that is less than a block.
         pub max_chunk_bytes: usize = usize::MAX,
         /// Receives the progress of a recovery.
         pub recovery_progress: Arc<RecoveryProgress> = Arc::default(),

@@ -189,6 +189,8 @@ pub enum Defect {
     PeakRejectsWatches,
     /// Pressure from a peak ends only well below the threshold.
     PeakLatchesPressure,
+    /// The last memory for watches goes to the connection that asks first.
+    WatchLeakTakesAllRoom,
 }
 
 /// The injected defect, if any.

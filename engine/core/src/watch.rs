@@ -86,8 +86,13 @@ const RECURSIVE: u8 = WatchKind::Recursive.bit();
 const REMOVED_AT_ONCE: usize = 500;
 
 /// Memory of a watch, and of a watched path without its text.
-pub(crate) const WATCH_BYTES: usize = 24;
+const WATCH_BYTES: usize = 24;
 const PATH_BYTES: usize = 100;
+
+/// Returns the memory of a watch whose path has no other.
+pub(crate) fn watch_bytes(path: &str) -> usize {
+    WATCH_BYTES + PATH_BYTES + path.len()
+}
 
 #[derive(Clone, Copy, Debug)]
 struct Watcher {
@@ -118,6 +123,8 @@ pub struct WatchTable {
     entries: Vec<PathWatches>,
     free: Vec<u32>,
     by_conn: HashMap<u32, Positions>,
+    /// See [`WatchTable::bytes_of`], by slot.
+    conn_bytes: Vec<usize>,
     recursive: usize,
     watches: usize,
     /// Total length of the watched paths.
@@ -143,6 +150,10 @@ impl WatchTable {
                 watchers.reserve_exact(3 + watchers.len() / 16);
             }
             watchers.push(Watcher { conn, kinds: 0 });
+            if self.conn_bytes.len() <= conn as usize {
+                self.conn_bytes.resize(conn as usize + 1, 0);
+            }
+            self.conn_bytes[conn as usize] += watch_bytes(path);
             watchers.len() as u32 - 1
         });
         let watcher = &mut watchers[at as usize];
@@ -173,6 +184,11 @@ impl WatchTable {
 
     pub fn paths_of(&self, conn: u32) -> usize {
         self.by_conn.get(&conn).map_or(0, Positions::len)
+    }
+
+    /// Returns the memory that a connection's watches would take if no other connection watched their paths.
+    pub fn bytes_of(&self, conn: u32) -> usize {
+        self.conn_bytes.get(conn as usize).copied().unwrap_or(0)
     }
 
     /// Removes the connection's watches of that type from the path. Returns false if there was none.
@@ -229,9 +245,10 @@ impl WatchTable {
     }
 
     fn drop_emptied(&mut self, slot: u32) {
-        let watchers = &mut self.entries[slot as usize].watchers;
+        let PathWatches { path, watchers } = &mut self.entries[slot as usize];
         for at in (0..watchers.len()).rev() {
             if watchers[at].kinds == 0 {
+                self.conn_bytes[watchers[at].conn as usize] -= watch_bytes(path);
                 remove_watcher(watchers, &mut self.by_conn, slot, at);
             }
         }
@@ -239,7 +256,7 @@ impl WatchTable {
     }
 
     fn strip(&mut self, slot: u32, conn: u32, kinds: u8) {
-        let watchers = &mut self.entries[slot as usize].watchers;
+        let PathWatches { path, watchers } = &mut self.entries[slot as usize];
         let at = self.by_conn[&conn].get(slot).expect("the connection watches the path") as usize;
         let gone = watchers[at].kinds & kinds;
         watchers[at].kinds &= !kinds;
@@ -249,6 +266,7 @@ impl WatchTable {
             self.filter.iter().for_each(|filter| filter.set_longest_recursive(0));
         }
         if watchers[at].kinds == 0 {
+            self.conn_bytes[conn as usize] -= watch_bytes(path);
             remove_watcher(watchers, &mut self.by_conn, slot, at);
             self.drop_path_if_unwatched(slot);
         }

@@ -192,65 +192,98 @@ fn restore_watches(server: &mut Server, client: ConnId, count: usize) {
     server.send(client, -8, &Request::SetWatches(watches));
 }
 
+/// Measures a server with a limit of 64 MiB, of which everything but the watches takes so many permille.
+fn measure(server: &mut Server, permille: u64) {
+    let used = (64 * MIB) as u64 * permille / 1000 + server.frontend.watch_bytes() as u64;
+    server.limit_memory(|limits| (limits.bound.percent, limits.used) = (90, used));
+}
+
+/// Watches paths until one is rejected, and returns their number.
+fn watch_paths(server: &mut Server, client: ConnId, permille: u64, prefix: &str, most: usize) -> usize {
+    let is_accepted = |n: &usize| {
+        measure(server, permille);
+        server.call(client, &exists(&format!("{prefix}{n}"), true)) != Err(THROTTLED)
+    };
+    (0..most).take_while(is_accepted).count()
+}
+
+fn leak_watches(server: &mut Server, permille: u64) -> ConnId {
+    let client = server.client();
+    let prefix = format!("/{client:?}{}", "x".repeat(2_000));
+    assert!(watch_paths(server, client, permille, &prefix, 10_000) < 10_000, "the leak is stopped");
+    client
+}
+
 #[test]
 fn a_split_set_watches_stops_when_memory_is_exhausted_meanwhile() {
     let (mut server, client) = with_little_memory();
     restore_watches(&mut server, client, 10_000);
     restore_watches(&mut server, client, 20_000);
-    server.limit_memory(|limits| limits.watch_allowance = Some(0));
+    measure(&mut server, 950);
     server.sync();
     assert_eq!((&server.closed[..], server.frontend.watch_summary().watches), (&[client][..], 0));
+    assert!(matches!(server.reads(client)[..], [.., Read::Reply { zxid: 0, err: THROTTLED, .. }]));
 }
 
 #[test]
-fn only_new_watches_are_rejected_when_watches_fill_the_memory() {
+fn leaks_of_watches_leave_room_for_smaller_connections_and_cause_no_pressure() {
     let (mut server, cache) = with_little_memory();
-    restore_watches(&mut server, cache, 1_000);
-    server.sync();
-    server.limit_memory(|limits| limits.most_watch_bytes = Some(0));
-    let (moved_cache, lock) = (server.client(), server.client());
-    restore_watches(&mut server, moved_cache, 1_000);
-    restore_watches(&mut server, lock, 3);
-    server.call(lock, &create("/500", b"", 0)).unwrap();
-    server.call(cache, &get("/500", true)).expect("a watch that has fired can be set again");
-    assert_eq!((&server.closed[..], server.frontend.watch_summary().watches), (&[moved_cache][..], 1_003));
-    assert!(matches!(server.reads(moved_cache)[..], [Read::Reply { zxid: 0, err: THROTTLED, .. }]));
-    let is_refused = |n| server.call(cache, &exists(&format!("/more{n}"), true)) == Err(THROTTLED);
-    assert!((0..20).any(is_refused));
+    let largest = leak_watches(&mut server, 700);
+    (0..5).for_each(|_| _ = leak_watches(&mut server, 700));
+    assert!(server.frontend.watch_bytes() < 64 * MIB / 5, "the usage stays below the bound");
+    assert_eq!(watch_paths(&mut server, cache, 700, "/cache", 1_000), 1_000);
+    assert_eq!(server.frontend.take_largest_watcher().unwrap().paths, server.frontend.watched_count(largest));
+    server.frontend.gone(server.now, largest);
+    assert_eq!([(); 2].map(|()| server.frontend.take_largest_watcher().is_some()), [true, false]);
 }
 
 #[test]
-fn a_connection_keeps_its_first_watches_until_the_last_level() {
-    let (mut server, client) = with_little_memory();
-    let accepted = |server: &mut Server, client| {
-        (0..100).take_while(|n| server.call(client, &exists(&format!("/{n}"), true)) != Err(THROTTLED)).count()
-    };
-    let late = server.client();
-    server.limit_memory(|limits| {
-        (limits.watch_allowance, limits.pressure) = (Some(1 << 20), Pressure::High { allowance: 1 })
-    });
-    assert_eq!(accepted(&mut server, client), 64);
-    server.limit_memory(|limits| limits.pressure = Pressure::Severe);
-    assert_eq!(accepted(&mut server, late), 0);
+fn a_connection_renews_its_watches_at_every_level() {
+    for pressure in [Pressure::None, Pressure::High { allowance: 1 }, Pressure::Severe] {
+        let (mut server, cache) = with_little_memory();
+        server.create_all(cache, (0..1_000).map(|n| format!("/{n}")), 0);
+        assert_eq!(watch_paths(&mut server, cache, 0, "/", 1_000), 1_000);
+        server.limit_memory(|limits| limits.pressure = pressure);
+        leak_watches(&mut server, 960);
+        let writer = server.client();
+        (0..1_000).for_each(|n| _ = server.call(writer, &set(&format!("/{n}"), b"", -1)).unwrap());
+        assert_eq!(server.reads(cache).len(), 1_000, "all have fired");
+        leak_watches(&mut server, 960);
+        assert_eq!(watch_paths(&mut server, cache, 960, "/", 1_000), 1_000, "{pressure:?}");
+        let locks = watch_paths(&mut server, cache, 960, "/lock", 100);
+        assert_eq!(locks.min(50), if pressure == Pressure::Severe { 0 } else { 50 });
+        assert!(locks < 100, "it cannot grow");
+    }
 }
 
 #[test]
-fn the_first_watches_of_many_connections_share_an_allowance() {
-    let (mut server, _) = with_little_memory();
-    server.limit_memory(|limits| limits.watch_allowance = Some(100_000));
-    let accepted = (0..100).take_while(|n| {
+fn a_flood_of_connections_with_watches_causes_no_pressure_and_spares_the_established_ones() {
+    let (mut server, cache) = with_little_memory();
+    assert_eq!(watch_paths(&mut server, cache, 740, "/cache", 1_000), 1_000);
+    for n in 0..600 {
         let client = server.client();
-        server.limit_memory(|_| {});
-        server.call(client, &exists(&format!("/{n:010000}"), true)) != Err(THROTTLED)
-    });
-    assert_eq!(accepted.count(), 10);
+        watch_paths(&mut server, client, 740, &format!("/{n:0500}-"), 100);
+    }
+    assert!(server.frontend.watch_bytes() < 64 * MIB * 15 / 100, "the usage stays below 89 %");
+    assert_eq!(watch_paths(&mut server, cache, 740, "/lock", 10), 10);
+}
+
+#[test]
+fn many_small_leaks_leave_room_for_a_lock() {
+    let (mut server, waiter) = with_little_memory();
+    for n in 0..100 {
+        let client = server.client();
+        watch_paths(&mut server, client, 960, &format!("/{n}-"), 60);
+    }
+    assert!(server.frontend.watch_bytes() <= 64 * MIB / 256);
+    assert_eq!(watch_paths(&mut server, waiter, 960, "/lock", 3), 3);
 }
 
 #[test]
 fn multi_that_cannot_fit_in_memory_is_rejected_before_it_runs() {
     let (mut server, client) = with_little_memory();
     server.call(client, &create("/a", b"", 0)).unwrap();
-    server.limit_memory(|limits| limits.bound.limit = (5 * MIB) as u64);
+    server.limit_memory(|limits| limits.bound.limit = (10 * MIB) as u64);
     let mut sets = |count, data: &[u8]| {
         let ops = vec![MultiOp::SetData(SetData { path: "/a".into(), data: Some(data), version: -1 }); count];
         server.call(client, &Request::Multi(list(&ops))).map(drop)

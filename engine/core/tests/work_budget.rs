@@ -291,6 +291,30 @@ fn a_multi_may_set_many_quotas_but_not_count_one_subtree_again_and_again() {
 }
 
 #[test]
+fn a_quota_costs_no_more_in_a_large_tree() {
+    let iterations = |znodes: usize| {
+        let mut server = Server::start();
+        let client = server.client();
+        server.create_all(client, (0..znodes).map(|n| format!("/{n}")), 0);
+        let tenants = || (0..20).map(|n| format!("/0/{n}"));
+        server.create_all(client, tenants(), 0);
+        let parents = ["/0".to_owned()].into_iter().chain(tenants());
+        server.create_all(client, parents.map(|path| format!("/zookeeper/quota{path}")), 0);
+        for path in tenants() {
+            server.send(client, 1, &create(&format!("/zookeeper/quota{path}/zookeeper_stats"), b"", 0));
+        }
+        let mut count = 0;
+        while server.is_due() | server.report_durable() {
+            server.iteration();
+            count += 1;
+        }
+        assert!(server.tree.get("/zookeeper/quota/0/19/zookeeper_stats").is_some());
+        count
+    };
+    assert_eq!(iterations(50_000), iterations(10));
+}
+
+#[test]
 fn a_short_multi_cannot_expand_into_a_huge_transaction() {
     let mut server = Server::start();
     let client = server.client();

@@ -109,6 +109,7 @@ impl EventLoop {
     pub fn limit_memory(&mut self, limits: &MemoryLimits, largest_data: usize) -> Budgets {
         if let Some(replica) = self.replica() {
             replica.io.inputs.push(Input::MemoryPressure(limits.leader_pressure));
+            replica.io.replica.set_window(limits.learner_window());
         }
         self.frontend().set_memory_limits(limits, largest_data)
     }

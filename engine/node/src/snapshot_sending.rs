@@ -218,7 +218,8 @@ impl ReplicaIo {
         let config = log.snapshot_config();
         // A rate of 0 means no limit.
         let paced_bytes = if config.rate == 0 { u64::MAX } else { config.rate.div_ceil(CHUNKS_PER_SECOND) };
-        let target_bytes = paced_bytes.min(CHUNK_BLOCKS * config.block_bytes as u64) as usize;
+        let window = replica.snapshot_window(transfer.to).expect("the learner was just chosen for its window");
+        let target_bytes = paced_bytes.min(window).min(CHUNK_BLOCKS * config.block_bytes as u64) as usize;
         // A failed read is not paced. `send_read_chunk` handles its error.
         let chunk_len = |read: &Result<ChunkRead, _>| read.as_ref().map_or(0, |read| read.chunk.bytes.len() as u64);
         *current_read = Some((transfer, log.run_paced_job("send", move || source.read(target_bytes), chunk_len)));

@@ -171,7 +171,7 @@ fn the_announced_size_respects_every_limit() {
     for (settings, expected) in [
         (&[("jute.maxbuffer", "5000")][..], 5000),
         (&[("largeRequestThreshold", "6000"), ("largeRequestMaxBytes", "7000")], 7000),
-        (&[("jute.maxbuffer", "30000000"), ("memory.limit.bytes", "160000000"), ("profile", "shared")], 2_500_000 - 4),
+        (&[("jute.maxbuffer", "30000000"), ("memory.limit.bytes", "160000000"), ("profile", "shared")], 2_237_856 - 4),
     ] {
         let server = Server::start(Target::Ringkeeper, settings);
         let mut client = clickhouse(&server);

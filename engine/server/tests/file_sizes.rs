@@ -38,7 +38,7 @@ fn oversized_files_of_a_configuration_are_rejected() {
     let check = |dir: &Path, lines: &str| {
         let config = dir.join("zoo.cfg");
         fs::write(&config, format!("dataDir={}\n{lines}\n", dir.display())).unwrap();
-        ringkeeper(&[&"config", &config])
+        ringkeeper(&[&"config", &"--check", &config])
     };
     for key in ["dynamicConfigFile", "java.security.auth.login.config"] {
         assert_rejected(&check(scratch().path(), &format!("{key}={ENDLESS}")), ENDLESS, "4 MiB");

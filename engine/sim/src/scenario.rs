@@ -596,6 +596,7 @@ pub const BUGS: &[Bug] = &[
     bug("new ACL not charged", Defect::NewAclNotCharged, Mode::Memory),
     bug("peak rejects watches", Defect::PeakRejectsWatches, Mode::Memory),
     bug("peak latches memory pressure", Defect::PeakLatchesPressure, Mode::Memory),
+    bug("watch leak takes all room", Defect::WatchLeakTakesAllRoom, Mode::Memory),
 ];
 
 // Runs plans, and tells how they ended.

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Limits on open connections; 0 means no limit.
@@ -23,16 +24,24 @@ pub enum LimitExceeded {
 
 /// Counts the open connections of a server against its limits, over all its executors.
 #[derive(Clone, Debug, Default)]
-pub struct ConnectionLimiter(Arc<Mutex<Counts>>);
+pub struct ConnectionLimiter {
+    counts: Arc<Mutex<Counts>>,
+    /// Bytes that its connections have reserved for long frames. It orders nothing else.
+    pub(crate) long_frame_bytes: Arc<AtomicUsize>,
+}
 
 impl ConnectionLimiter {
     pub fn new(limits: ConnectionLimits) -> ConnectionLimiter {
-        ConnectionLimiter(Arc::new(Mutex::new(Counts::new(limits))))
+        ConnectionLimiter { counts: Arc::new(Mutex::new(Counts::new(limits))), long_frame_bytes: Arc::default() }
     }
 
     /// Replaces the limits. Open connections may exceed them.
     pub fn set_limits(&self, limits: ConnectionLimits) {
         self.counts().limits = limits;
+    }
+
+    pub fn open_connections(&self) -> u32 {
+        self.counts().total
     }
 
     /// Counts a connection from `address`, if it is within the limits.
@@ -46,7 +55,7 @@ impl ConnectionLimiter {
     }
 
     fn counts(&self) -> MutexGuard<'_, Counts> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -32,6 +32,8 @@ pub struct MemoryLimits {
     pub input_per_tick: usize,
     /// If false, frames that must reserve more than 32 KiB wait in the kernel, unless they have their memory already.
     pub accepts_long_frames: bool,
+    /// They also wait while all executors together have reserved so much for such frames.
+    pub all_long_frames: usize,
 }
 
 impl MemoryLimits {
@@ -41,5 +43,6 @@ impl MemoryLimits {
         longest_frame: usize::MAX,
         input_per_tick: usize::MAX,
         accepts_long_frames: true,
+        all_long_frames: usize::MAX,
     };
 }

@@ -9,7 +9,7 @@ use crate::driver::{Completion, Completions};
 use crate::error::OpenError;
 use ringkeeper_protocol::ids::Zxid;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, TrySendError, sync_channel};
 use std::task::Waker;
 
@@ -61,6 +61,15 @@ pub enum Chunk {
     Stored(Arc<[u8]>),
 }
 
+impl Chunk {
+    fn len(&self) -> usize {
+        match self {
+            Chunk::State(bytes) => bytes.len(),
+            Chunk::Stored(bytes) => bytes.len(),
+        }
+    }
+}
+
 enum Message {
     Chunk(Chunk),
     Finish,
@@ -74,6 +83,10 @@ pub struct SnapshotTask {
     spare_buffers: Receiver<Vec<u8>>,
     /// Message for which the channel had no space yet.
     unsent: Option<Message>,
+    /// Bytes of the chunks that the job has not written yet. The channel orders the chunks themselves.
+    unwritten_bytes: Arc<AtomicUsize>,
+    /// No chunk is taken while more bytes are unwritten.
+    max_unwritten_bytes: usize,
     waker: Waker,
     /// Lifts the job's rate limit, and the rule for background I/O. It guards no other data, so `Relaxed` is enough.
     is_urgent: Arc<AtomicBool>,
@@ -104,12 +117,27 @@ impl SnapshotTask {
         if rate != UNLIMITED_RATE && params.origin == Origin::Local {
             params.disk = BackgroundDisk::wrap(params.disk, Arc::clone(&is_urgent));
         }
-        let mut work =
-            Writing { params, messages, recycled, completions: Arc::clone(completions), stage: Stage::Begin };
+        let (unwritten_bytes, max_unwritten_bytes) = (Arc::<AtomicUsize>::default(), params.config.max_chunk_bytes);
+        let mut work = Writing {
+            params,
+            messages,
+            unwritten_bytes: Arc::clone(&unwritten_bytes),
+            recycled,
+            completions: Arc::clone(completions),
+            stage: Stage::Begin,
+        };
         let mut job = Job::new("snapshot", rate, Box::new(move || work.step()), Arc::clone(completions));
         job.is_urgent = Arc::clone(&is_urgent);
         let waker = background.start(job)?;
-        Ok(SnapshotTask { to_job: Some(to_job), spare_buffers, unsent: None, waker, is_urgent })
+        Ok(SnapshotTask {
+            to_job: Some(to_job),
+            spare_buffers,
+            unsent: None,
+            unwritten_bytes,
+            max_unwritten_bytes,
+            waker,
+            is_urgent,
+        })
     }
 
     /// Lifts the rate limit.
@@ -122,16 +150,19 @@ impl SnapshotTask {
     /// Sends the unsent message if it fits now, and returns true if another one can be taken.
     pub fn poll_ready(&mut self) -> bool {
         self.flush();
-        self.unsent.is_none()
+        self.unsent.is_none() && self.unwritten_bytes.load(Ordering::Relaxed) <= self.max_unwritten_bytes
     }
 
     /// Hands over the next bytes. Call only if [`poll_ready`](Self::poll_ready).
     pub fn push_chunk(&mut self, chunk: Chunk) {
+        self.unwritten_bytes.fetch_add(chunk.len(), Ordering::Relaxed);
         self.send(Message::Chunk(chunk));
     }
 
     /// Has the job verify and publish the file. Call only if [`poll_ready`](Self::poll_ready).
     pub fn finish(&mut self) {
+        // The verification has buffers of its own.
+        self.spare_buffers = sync_channel(0).1;
         self.send(Message::Finish);
     }
 
@@ -184,6 +215,7 @@ enum Stage {
 struct Writing {
     params: SnapshotJob,
     messages: Receiver<Message>,
+    unwritten_bytes: Arc<AtomicUsize>,
     recycled: SyncSender<Vec<u8>>,
     completions: Arc<Completions>,
     stage: Stage,
@@ -225,12 +257,19 @@ impl Writing {
     fn write(&mut self) -> Result<Step<Completion>, Failure> {
         let Stage::Write(writer) = &mut self.stage else { unreachable!("only called while writing") };
         match self.messages.try_recv() {
-            Ok(Message::Chunk(Chunk::Stored(bytes))) => Ok(Step::More { written: writer.write_stored(&bytes)? }),
-            Ok(Message::Chunk(Chunk::State(mut bytes))) => {
-                let written = writer.write(&bytes)?;
-                bytes.clear();
-                // Reuse is optional: if the channel is full or closed, the buffer is freed.
-                let _ = self.recycled.try_send(bytes);
+            Ok(Message::Chunk(chunk)) => {
+                let len = chunk.len();
+                let written = match chunk {
+                    Chunk::Stored(bytes) => writer.write_stored(&bytes)?,
+                    Chunk::State(mut bytes) => {
+                        let written = writer.write(&bytes)?;
+                        bytes.clear();
+                        // Reuse is optional: if the channel is full or closed, the buffer is freed.
+                        let _ = self.recycled.try_send(bytes);
+                        written
+                    }
+                };
+                self.unwritten_bytes.fetch_sub(len, Ordering::Relaxed);
                 Ok(Step::More { written })
             }
             Ok(Message::Finish) => {

@@ -110,7 +110,8 @@ impl SnapshotWriter {
         self.totals.add(&header);
         self.raw = raw;
         self.raw.clear();
-        if self.out.len() >= WRITE_BYTES { self.write_out(self.out.len() / WRITE_BYTES * WRITE_BYTES) } else { Ok(()) }
+        let len = WRITE_BYTES.min(self.config.max_chunk_bytes.max(BLOCK) / BLOCK * BLOCK);
+        if self.out.len() >= len { self.write_out(self.out.len() / len * len) } else { Ok(()) }
     }
 
     /// Writes the first `len` bytes that are collected.
@@ -137,6 +138,8 @@ impl SnapshotWriter {
         }
         let tmp = snapshot_tmp_name(self.zxid);
         sync_before_rename(&*self.file, self.config.bug).context(|| format!("syncing {}", self.disk.describe(&tmp)))?;
+        // The verification has buffers of its own.
+        (self.raw, self.out) = Default::default();
         self.verify(&tmp)
     }
 

@@ -21,7 +21,7 @@ impl LogWriter {
             Done::Sync { result: Err(e), .. } => ("syncing a segment".into(), e),
             Done::Prepared { segment, is_cut_short, result } => {
                 if is_cut_short {
-                    self.segments.mark_unfilled(segment);
+                    self.segments.mark_cut_short(segment);
                 }
                 return self.segments.on_prepared(segment, result, self.now, self.config.retry_after);
             }

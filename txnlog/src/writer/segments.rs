@@ -124,6 +124,8 @@ pub(crate) struct Segments {
     average_batch_bytes: u64,
     /// Segments with blocks that were never written. Each first write to such a block waits for the journal.
     unfilled: BTreeSet<u64>,
+    /// The last segment whose fill has ended early.
+    cut_short: Option<u64>,
     /// Removals in flight.
     deleting: usize,
     /// What the last [`Segments::retire`] depended on.
@@ -219,16 +221,16 @@ impl Segments {
 
     /// Returns true if the current segment is not filled, although commits now wait for small writes.
     pub(crate) fn should_skip_rest(&self, config: &LogConfig) -> bool {
-        let is_unfilled = |sequence| self.unfilled.contains(&sequence);
         // Batches that have outrun the fill of the next segment are better off in this one, which can then be reused.
-        let eighths = || if is_unfilled(self.chain.next_sequence) { 1 } else { 6 };
+        let eighths = if self.cut_short == Some(self.chain.next_sequence) { 1 } else { 6 };
         !config.durability.defers_fsync()
-            && self.chain.current.is_some_and(|current| is_unfilled(current.header.sequence))
-            && self.average_batch_bytes < config.large_write_bytes / 8 * eighths()
+            && self.chain.current.is_some_and(|current| self.unfilled.contains(&current.header.sequence))
+            && self.average_batch_bytes < config.large_write_bytes / 8 * eighths
     }
 
     /// Notes that the fill of a segment has ended early.
-    pub(crate) fn mark_unfilled(&mut self, sequence: u64) {
+    pub(crate) fn mark_cut_short(&mut self, sequence: u64) {
+        self.cut_short = Some(sequence);
         self.unfilled.insert(sequence);
     }
 

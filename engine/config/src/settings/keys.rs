@@ -307,7 +307,7 @@ keys! {
     FORCE_SYNC = Key::yes_no("forceSync", Group::Log, "yes")
         .help("ZooKeeper's setting for durability: `no` is equivalent to log.durability=os. Ignored if log.durability is set.");
     LOG_BATCH_MAX_BYTES = Key::int("log.batch.max.bytes", Group::Log, 4_096, 16 * MIB, "4194304").unit("bytes")
-        .help("Maximum size of a batch written to the transaction log in one operation (group commit). A single transaction may exceed it. Small values limit the writes per fsync, and so the throughput.");
+        .help("Maximum size of a batch written to the transaction log in one operation (group commit). A single transaction may exceed it. Small values limit the writes per fsync, and so the throughput. By default it is at most 1/128 of the memory limit.");
     LOG_BATCH_MAX_DELAY = Key::int("log.batch.max.delay.us", Group::Log, 0, 100_000, "0").unit("µs")
         .help("Maximum time to wait for more transactions before a batch is written to the transaction log. It adds write latency. See docs/guides/tuning.md#fsync-and-batching.");
     LOG_MAX_WRITES_IN_FLIGHT = Key::int("log.max.writes.in.flight", Group::Log, 1, 16, "4").unit("writes")

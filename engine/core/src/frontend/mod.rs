@@ -37,7 +37,7 @@ mod reads;
 mod scheduling;
 mod steps;
 
-pub use admission::Totals;
+pub use admission::{LargestWatcher, Totals};
 pub use config::{ClickHouseConfig, ConnectRate, FrontendConfig, Limits, Members};
 pub use connection::{FinishedSaslStep, SaslStep};
 pub use monitoring::{

@@ -1,10 +1,15 @@
-//! Derives all limits on memory from what the driver measures. [`MemoryLimits::next`] is the whole policy.
+//! Derives all limits on memory from what the driver measures, in [`MemoryLimits::next`].
 
 mod budgets;
 
 pub use budgets::Budgets;
+use budgets::LONG_REQUEST_BYTES;
+pub(crate) use budgets::MAX_WINDOW;
 
 use crate::defect::{Defects, inject_bug};
+
+/// The lowest limit at which all buffers fit above the default bound.
+const MIN_LIMIT: u64 = 64 << 20;
 
 /// Once the lasting usage has reached the bound, pressure ends only so many percent of the limit below it. Otherwise a
 /// leak would resume after every few deletes.
@@ -13,11 +18,13 @@ const RELIEF_PERCENT: u64 = 3;
 /// The default size of a server's in-memory history is at most this fraction of the limit. It fits above the default bound.
 const HISTORY_FRACTION: u64 = 16;
 
-/// Distance below the bound, in percent of the limit, from which pressure is near. Watches then stop growing if they take
-/// [`WATCHES_PERCENT`] of the limit.
+/// Distance below the bound, in percent of the limit, from which pressure is near. Watches are limited from there
+/// if they take [`WATCHES_PERCENT`] of the limit.
 const NEAR_PERCENT: u64 = 5;
 /// Fewer watches than this cannot use up that margin when a failover adds half as many again.
 const WATCHES_PERCENT: u64 = 2 * NEAR_PERCENT;
+/// So many watches end this far below the bound, so that they cause no pressure for other clients' writes.
+const WATCHES_END_PERCENT: u64 = 2;
 
 /// A socket's receive buffer may take this fraction of the limit, so a thousand clients that wait to write large values
 /// occupy a quarter of it. Above the maximum the kernel tunes it.
@@ -29,7 +36,7 @@ const MAX_RECEIVE_BUFFER: usize = 1 << 20;
 const ALLOWANCE_FRACTION: u64 = 512;
 /// The allowance for a voter whose limit is so small that even locks would not fit into its own.
 const MIN_VOTER_ALLOWANCE: u64 = 256 << 10;
-/// What an allowance counts for a session or a connection, with the kernel's share.
+/// What an allowance counts for a session or a connection.
 const SESSION_BYTES: u64 = 2 << 10;
 
 // Positions between the bound and the limit, in percent of that distance.
@@ -121,6 +128,8 @@ pub struct MemoryLimits {
     pub bound: MemoryBound,
     /// The measured usage in bytes.
     pub used: u64,
+    /// What the history will still take. Otherwise a leak would take that memory after each restart.
+    pub reserved: u64,
     /// The usage without temporary memory: the tree, plus the least that everything else has taken since the pressure
     /// began. Listings, snapshots and transfers take several percent of the limit for a moment.
     pub lasting: u64,
@@ -130,11 +139,6 @@ pub struct MemoryLimits {
     pub leader_pressure: Pressure,
     /// By how much the number of sessions and connections may still grow; `None` if memory does not limit it.
     pub session_allowance: Option<usize>,
-    /// Watches stop growing if they take so many bytes, before they cause pressure for other clients' writes.
-    pub most_watch_bytes: Option<u64>,
-    /// Set while half of the memory above the bound is used, too. Connections then get only a few watches and identities,
-    /// and all those watches together so many more bytes.
-    pub watch_allowance: Option<u64>,
     /// See [`Contents::is_observer`].
     pub is_observer: bool,
     pub past: Past,
@@ -163,18 +167,34 @@ impl MemoryLimits {
     /// that follow this server.
     #[must_use]
     pub fn next(&self, bound: MemoryBound, used: u64, contents: Contents, followers: &[PressureReport]) -> Self {
-        let (Contents { tree, freed, history_room, is_observer }, before, mut past) =
-            (contents, self.pressure, self.past);
-        // Otherwise a leak would take the history's memory after each restart.
-        let expected = used.saturating_add(history_room.min(bound.limit / HISTORY_FRACTION));
+        let reserved = contents.history_room.min(bound.limit / HISTORY_FRACTION);
+        let estimate = self.estimate(bound, used.saturating_add(reserved), contents);
+        let pressure = self.level(bound, used, &estimate);
+        let limits_sessions = estimate.is_short && bound.reaches(used, ALLOWANCES_END);
+        MemoryLimits {
+            bound,
+            used,
+            reserved,
+            lasting: estimate.lasting,
+            pressure,
+            leader_pressure: followers.iter().map(PressureReport::pressure).fold(pressure, Pressure::combine),
+            session_allowance: limits_sessions.then_some((bound.allowance() / SESSION_BYTES) as usize),
+            is_observer: contents.is_observer,
+            past: estimate.past,
+            defects: self.defects,
+        }
+    }
+
+    /// Separates the lasting usage from temporary memory, and decides whether there is pressure. `expected` includes
+    /// the reserved memory.
+    fn estimate(&self, bound: MemoryBound, expected: u64, contents: Contents) -> Estimate {
+        let (Contents { tree, freed, .. }, mut past) = (contents, self.past);
         past.freed_earlier = if bound.is_near(expected) { past.freed_earlier.min(freed) } else { freed };
-        let (reusable, allowance) = (freed - past.freed_earlier, bound.limit / ALLOWANCE_FRACTION);
-        // A level ends only an allowance below its mark, so that it does not alternate with every request.
-        let reaches = |bytes: u64, mark, was: bool| bound.reaches(bytes + if was { allowance } else { 0 }, mark);
+        let reusable = freed - past.freed_earlier;
         // New znodes may not fit into the gaps that deletes have left, so half of the reserve is always kept.
         let is_short = bound
             .is_within(expected.saturating_sub(reusable), if past.has_crossed { RELIEF_PERCENT } else { 0 })
-            || reaches(expected, EXHAUSTED, before != Pressure::None);
+            || bound.holds(expected, EXHAUSTED, self.pressure != Pressure::None);
 
         let (growth, overhead) = (tree.saturating_sub(past.largest_tree), expected.saturating_sub(tree));
         past.largest_tree = if is_short { past.largest_tree + growth } else { tree };
@@ -190,33 +210,65 @@ impl MemoryLimits {
         past.has_crossed = is_short && (past.has_crossed || past.was_below && !is_below && !is_loaded);
         past.was_below = is_below;
         inject_bug!(self.defects, PeakLatchesPressure => past.has_crossed = is_short);
+        Estimate { is_short, lasting: if is_short { lasting } else { lasting.saturating_sub(reusable) }, past }
+    }
 
-        let was_severe = before == Pressure::Severe;
-        let pressure = if !is_short {
+    fn level(&self, bound: MemoryBound, used: u64, estimate: &Estimate) -> Pressure {
+        let (was_severe, allowance) = (self.pressure == Pressure::Severe, bound.allowance());
+        if !estimate.is_short {
             Pressure::None
-        } else if reaches(lasting, EXHAUSTED, was_severe) || reaches(used, FULL, was_severe) {
+        } else if bound.holds(estimate.lasting, EXHAUSTED, was_severe) || bound.holds(used, FULL, was_severe) {
             Pressure::Severe
-        } else if reaches(lasting, ALLOWANCES_END, before.is_high()) {
+        } else if bound.holds(estimate.lasting, ALLOWANCES_END, self.pressure.is_high()) {
             Pressure::High { allowance }
         } else {
             Pressure::Moderate { allowance }
-        };
-        // This mark is low, because the kernel takes more for a connection than is measured.
-        let limits_sessions = is_short && bound.reaches(used, ALLOWANCES_END);
-        MemoryLimits {
-            bound,
-            used,
-            lasting: if is_short { lasting } else { lasting.saturating_sub(reusable) },
-            pressure,
-            leader_pressure: followers.iter().map(PressureReport::pressure).fold(pressure, Pressure::combine),
-            session_allowance: limits_sessions.then_some((allowance / SESSION_BYTES) as usize),
-            most_watch_bytes: bound.is_near(used).then_some(bound.limit / 100 * WATCHES_PERCENT),
-            watch_allowance: bound.reaches(used, EXHAUSTED).then_some(2 * allowance),
-            is_observer,
-            past,
-            defects: self.defects,
         }
     }
+
+    /// Returns true while half of the memory above the bound is used, too.
+    pub fn is_exhausted(&self) -> bool {
+        self.bound.reaches(self.used, EXHAUSTED)
+    }
+
+    /// Returns true if freed buffers must go back to the system at once, because a few could use up what is left.
+    pub fn is_tight(&self) -> bool {
+        let soon = self.used + self.reserved + LONG_REQUEST_BYTES as u64;
+        self.bound.is_near(soon) && self.bound.headroom(self.used) < MIN_LIMIT as usize
+    }
+
+    /// Returns the memory that is left for the server's watches, which take `watch_bytes` now; `None` if it is ample.
+    pub fn watch_room(&self, watch_bytes: u64) -> Option<WatchRoom> {
+        let (bound, used) = (self.bound, self.used + self.reserved);
+        let are_many = watch_bytes >= bound.limit / 100 * WATCHES_PERCENT;
+        let (distance, end) = match are_many {
+            true => (NEAR_PERCENT, bound.mark(0).saturating_sub(bound.limit / 100 * WATCHES_END_PERCENT)),
+            false => (0, bound.mark(EXHAUSTED)),
+        };
+        let mut is_severe = self.pressure == Pressure::Severe;
+        inject_bug!(self.defects, PeakRejectsWatches => is_severe |= self.is_exhausted());
+        if is_severe {
+            return Some(WatchRoom { bytes: 0, allowance: 0 });
+        }
+        let room = || WatchRoom { bytes: end.saturating_sub(used), allowance: 4 * bound.allowance() };
+        bound.is_within(used, distance).then(room)
+    }
+}
+
+struct Estimate {
+    /// There is memory pressure.
+    is_short: bool,
+    /// See [`MemoryLimits::lasting`].
+    lasting: u64,
+    past: Past,
+}
+
+/// Memory that is left for watches, in bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct WatchRoom {
+    pub bytes: u64,
+    /// So much more is kept for connections that barely grow. It is 0 under severe pressure.
+    pub allowance: u64,
 }
 
 /// Limit on the use of memory.
@@ -235,11 +287,36 @@ impl MemoryBound {
         self.percent > 0 && self.limit > 0 && u128::from(used) * 100 >= mark
     }
 
-    /// Returns true if `used` is at least `position` percent of the way from the bound to the limit.
-    fn reaches(&self, used: u64, position: u64) -> bool {
+    /// Returns the usage that is `position` percent of the way from the bound to the limit.
+    fn mark(&self, position: u64) -> u64 {
         let percent = u64::from(self.percent);
-        let mark = u128::from(self.limit) * u128::from(100 * percent + position * 100_u64.saturating_sub(percent));
-        percent > 0 && self.limit > 0 && u128::from(used) * 10_000 >= mark
+        let share = 100 * percent + position * 100_u64.saturating_sub(percent);
+        (u128::from(self.limit) * u128::from(share)).div_ceil(10_000) as u64
+    }
+
+    fn reaches(&self, used: u64, position: u64) -> bool {
+        self.percent > 0 && self.limit > 0 && used >= self.mark(position)
+    }
+
+    /// Returns true if the level that begins at `position` holds. One that `has_begun` ends only an allowance below it,
+    /// so that it does not alternate with every request.
+    fn holds(&self, used: u64, position: u64, has_begun: bool) -> bool {
+        self.reaches(used + if has_begun { self.allowance() } else { 0 }, position)
+    }
+
+    fn allowance(&self) -> u64 {
+        self.limit / ALLOWANCE_FRACTION
+    }
+
+    /// Returns a warning if the server's own buffers may not fit between the bound and the limit.
+    pub fn warning(&self) -> Option<String> {
+        (1..MIN_LIMIT).contains(&self.limit).then(|| {
+            let (limit, least) = (self.limit >> 20, MIN_LIMIT >> 20);
+            format!(
+                "the memory limit of {limit} MiB is too low for the buffers of a snapshot or a catch-up, so the server \
+                 may be OOM-killed; give it at least {least} MiB"
+            )
+        })
     }
 
     /// Returns true if memory pressure is near, or has begun.
@@ -280,14 +357,30 @@ mod tests {
 
     #[test]
     fn memory_is_exhausted_halfway_between_the_bound_and_the_limit() {
-        assert_eq!([949, 950].map(|used| limits_at(1000, 90, used).watch_allowance.is_some()), [false, true]);
-        assert!(limits_at(1000, 0, 5000).watch_allowance.or(limits_at(0, 90, 5000).watch_allowance).is_none());
+        assert_eq!([949, 950].map(|used| limits_at(1000, 90, used).is_exhausted()), [false, true]);
+        assert!(!limits_at(1000, 0, 5000).is_exhausted() && !limits_at(0, 90, 5000).is_exhausted());
     }
 
     #[test]
     fn watches_are_limited_below_the_bound_only_if_they_use_much_memory() {
-        assert_eq!([849, 850].map(|used| limits_at(1000, 90, used).most_watch_bytes), [None, Some(100)]);
-        assert_eq!(limits_at(1000, 0, 5000).most_watch_bytes, None);
+        let room = |used, watch_bytes| limits_at(1000, 90, used).watch_room(watch_bytes).map(|room| room.bytes);
+        assert_eq!([849, 850, 910].map(|used| room(used, 100)), [None, Some(30), Some(0)]);
+        assert_eq!([899, 900, 910].map(|used| room(used, 99)), [None, Some(50), Some(40)]);
+        assert_eq!(limits_at(1000, 0, 5000).watch_room(5000), None);
+        let restarted = MemoryLimits { reserved: 60, ..limits_at(1000, 90, 800) };
+        assert_eq!(restarted.watch_room(100).map(|room| room.bytes), Some(20), "the history keeps its memory");
+    }
+
+    #[test]
+    fn memory_is_tight_only_if_little_is_left_and_pressure_is_near() {
+        let is_tight = |(limit, used): (u64, u64)| limits_at(limit << 20, 90, used << 20).is_tight();
+        assert_eq!([(64, 46), (64, 47), (1024, 960), (1024, 961)].map(is_tight), [false, true, false, true]);
+    }
+
+    #[test]
+    fn only_a_limit_below_64_mib_gets_a_warning() {
+        let warns = |limit| MemoryBound { limit, percent: 90 }.warning().is_some();
+        assert_eq!([0, (64 << 20) - 1, 64 << 20].map(warns), [false, true, false]);
     }
 
     #[test]

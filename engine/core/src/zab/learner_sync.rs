@@ -14,9 +14,7 @@ use core::time::Duration;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Maximum number of bytes of proposals, or of a snapshot, in flight to one learner; the last chunk may exceed it. A
-/// learner that is far away gets this much in each round trip.
-const WINDOW: u64 = 8 << 20;
+/// Bytes of the log that are read at once, unless the window is smaller.
 const READ_BYTES: usize = 1 << 20;
 
 /// A part of the log that is to be read for a learner.
@@ -145,8 +143,8 @@ impl InFlight {
         }
     }
 
-    fn has_room(&self) -> bool {
-        self.bytes < WINDOW
+    fn has_room(&self, window: usize) -> bool {
+        self.bytes < window as u64
     }
 }
 
@@ -277,7 +275,7 @@ impl LearnerSync {
     }
 
     fn propose_recent(&mut self, shared: &mut Shared, leader: LeaderEpoch) {
-        while self.flight.has_room()
+        while self.flight.has_room(shared.window)
             && let Some(batch) = shared.storage.history().after(self.sent)
         {
             self.propose(shared, leader, batch);
@@ -296,12 +294,12 @@ impl LearnerSync {
 
     fn read_log(&mut self, shared: &mut Shared) {
         // The log has only transactions that are on this server's own disk.
-        if self.sent >= shared.storage.durable() || !self.flight.has_room() {
+        if self.sent >= shared.storage.durable() || !self.flight.has_room(shared.window) {
             return;
         }
         let number = shared.storage.next_read();
         self.source = Source::Log(Some(number));
-        let (learner, after, bytes, first) = (self.to, self.sent, READ_BYTES, self.start.is_none());
+        let (learner, after, bytes, first) = (self.to, self.sent, READ_BYTES.min(shared.window), self.start.is_none());
         shared.emit(Effect::ReadLog(LogRead { learner, after, bytes, first, number }));
     }
 
@@ -367,9 +365,9 @@ impl LearnerSync {
     }
 
     /// Returns the number of bytes of the snapshot that may be sent now; `None` if the learner receives none.
-    pub(super) fn snapshot_window(&self) -> Option<u64> {
+    pub(super) fn snapshot_window(&self, window: usize) -> Option<u64> {
         let Source::Snapshot(snapshot) = &self.source else { return None };
-        Some(WINDOW.saturating_sub(snapshot.sent - snapshot.taken))
+        Some((window as u64).saturating_sub(snapshot.sent - snapshot.taken))
     }
 
     /// Begins to send this snapshot to the learner. Returns false if the learner does not wait for one.
@@ -457,8 +455,8 @@ mod tests {
 
     #[test]
     fn a_window_that_is_exactly_full_has_no_room() {
-        let has_room = |bytes| InFlight { bytes, ..InFlight::default() }.has_room();
-        assert!(has_room(WINDOW - 1) && !has_room(WINDOW));
+        let has_room = |bytes| InFlight { bytes, ..InFlight::default() }.has_room(100);
+        assert!(has_room(99) && !has_room(100));
     }
 
     #[test]

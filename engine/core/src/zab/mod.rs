@@ -514,11 +514,16 @@ impl Zab {
         sync.begin_snapshot(shared, leader_epoch, head)
     }
 
+    /// See [`MemoryLimits::learner_window`](crate::memory::MemoryLimits::learner_window).
+    pub fn set_window(&mut self, bytes: usize) {
+        self.shared.window = bytes;
+    }
+
     /// Returns the number of bytes of the snapshot that may be sent now; `None` if the learner receives none.
     pub fn snapshot_window(&self, learner: ServerId) -> Option<u64> {
         match &self.role {
-            Role::Leading(leading) => leading.snapshot_window(learner),
-            Role::Following(following) => following.observers.snapshot_window(learner),
+            Role::Leading(leading) => leading.snapshot_window(learner, self.shared.window),
+            Role::Following(following) => following.observers.snapshot_window(learner, self.shared.window),
             Role::Looking(_) => None,
         }
     }

@@ -83,8 +83,8 @@ impl ObserverMaster {
         self.observers.values().filter_map(|observer| observer.sync.as_ref())
     }
 
-    pub(super) fn snapshot_window(&self, observer: ServerId) -> Option<u64> {
-        self.observers.get(&observer)?.sync.as_ref()?.snapshot_window()
+    pub(super) fn snapshot_window(&self, observer: ServerId, window: usize) -> Option<u64> {
+        self.observers.get(&observer)?.sync.as_ref()?.snapshot_window(window)
     }
 
     /// Removes an observer that is gone, or no longer follows the leader; it may come back.

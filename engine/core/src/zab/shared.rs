@@ -31,6 +31,8 @@ pub(super) struct Shared {
     pub(super) relocation: Relocation,
     pub(super) succession: Succession,
     pub(super) oracle: Oracle,
+    /// Bytes that may be in flight to one learner.
+    pub(super) window: usize,
     /// Outputs that the driver has not taken yet.
     pub(super) out: Vec<Output>,
 }
@@ -50,6 +52,7 @@ impl Shared {
             relocation: Relocation::default(),
             succession: Succession::default(),
             oracle: Oracle::default(),
+            window: crate::memory::MAX_WINDOW,
             out: Vec::new(),
         };
         shared.choose_voters();

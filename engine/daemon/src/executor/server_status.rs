@@ -152,6 +152,7 @@ impl ServerContext {
         let expiries = self.live.expiries();
         let now = clock::wall();
         server.warnings.extend(self.live.rejoin_warning(now));
+        server.warnings.extend(self.live.watch_warning());
         server.notes.extend(self.live.notes(now));
         server.notes.extend(ringkeeper_config::durability_note(server.storage.durability));
         server.clients.busiest_clients = self.reports.busiest_clients();

@@ -1,14 +1,20 @@
 //! Measures the memory of this process against its limit. Executors measure at every tick: at full speed, clients could
 //! add hundreds of megabytes between two checks of the operator's thread.
 
+use super::allocator::Allocator;
 use parking_lot::Mutex;
 use ringkeeper_core::memory::{Contents, MemoryBound, MemoryLimits, Pressure, PressureReport};
+use ringkeeper_net::ConnectionLimiter;
 use ringkeeper_status::MemoryUse;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 
+/// The kernel's memory for an idle connection: socket, inode, file and epoll entry. It counts towards a cgroup's limit.
+const SOCKET_BYTES: u64 = 4 << 10;
+
 #[derive(Debug)]
 pub(super) struct MemoryMeter {
+    connections: ConnectionLimiter,
     /// `/proc/self/statm`. It stays open: a read then costs one system call, and works when descriptors have run out.
     statm: Option<File>,
     state: Mutex<State>,
@@ -21,11 +27,12 @@ struct State {
     contents: Contents,
     followers: Vec<PressureReport>,
     limits: MemoryLimits,
+    allocator: Allocator,
 }
 
 impl MemoryMeter {
-    pub(super) fn new() -> MemoryMeter {
-        MemoryMeter { statm: File::open("/proc/self/statm").ok(), state: Mutex::default() }
+    pub(super) fn new(connections: ConnectionLimiter) -> MemoryMeter {
+        MemoryMeter { connections, statm: File::open("/proc/self/statm").ok(), state: Mutex::default() }
     }
 
     pub(super) fn limits(&self) -> MemoryLimits {
@@ -55,7 +62,8 @@ impl MemoryMeter {
     /// Measures the memory in use. If that fails, the last value stays, so that memory pressure does not end. Without
     /// `/proc` it is always 0: the server then runs without a limit, which it has no means to enforce.
     pub(super) fn measure(&self) -> MemoryLimits {
-        self.record(self.read_used_bytes().unwrap_or_else(|| self.limits().used))
+        let sockets = SOCKET_BYTES * u64::from(self.connections.open_connections());
+        self.record(self.read_used_bytes().map_or_else(|| self.limits().used, |used| used + sockets))
     }
 
     /// Returns the resident anonymous memory of this process in bytes. Swapped pages do not count.
@@ -73,6 +81,7 @@ impl MemoryMeter {
         let mut state = self.state.lock();
         let limits = state.limits.next(state.bound, used, state.contents, &state.followers);
         let before = std::mem::replace(&mut state.limits, limits);
+        state.allocator.set_limit(limits.bound.limit, limits.is_tight());
         drop(state);
         let (used_mib, lasting_mib, limit_mib) = (used >> 20, limits.lasting >> 20, limits.bound.limit >> 20);
         let pressure_level = limits.pressure.level();
@@ -109,7 +118,7 @@ mod tests {
 
     #[test]
     fn each_measurement_continues_from_the_last() {
-        let meter = MemoryMeter::new();
+        let meter = MemoryMeter::new(ConnectionLimiter::default());
         meter.set_bound(MemoryBound { limit: 1000, percent: 90 });
         for (used, level) in [(880, 0), (930, 1), (990, 3), (880, 0)] {
             meter.record(used);
@@ -120,7 +129,10 @@ mod tests {
     #[test]
     fn memory_in_use_is_measured() {
         let block = std::hint::black_box(vec![1u8; 64 << 20]);
-        let (used, limit) = (MemoryMeter::new().measure().used, ringkeeper_host::cgroup::memory_limit().unwrap());
+        let (used, limit) = (
+            MemoryMeter::new(ConnectionLimiter::default()).measure().used,
+            ringkeeper_host::cgroup::memory_limit().unwrap(),
+        );
         assert!(used > block.len() as u64 && used < limit, "{used} of {limit}");
     }
 }

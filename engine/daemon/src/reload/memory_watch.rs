@@ -1,7 +1,6 @@
 //! Periodically adapts the process to its memory limit, which can change while it runs.
 
 use super::Live;
-use super::allocator::Allocator;
 use super::trim_schedule::TrimSchedule;
 use ringkeeper_core::memory::MemoryBound;
 use ringkeeper_host::cgroup::memory_limit;
@@ -16,7 +15,6 @@ const LIMIT_REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 pub(super) struct MemoryWatch {
     /// Time of the last reading, and the memory of the machine or its cgroup.
     system_limit: Option<(Instant, u64)>,
-    allocator: Allocator,
     trims: TrimSchedule,
 }
 
@@ -26,7 +24,6 @@ impl MemoryWatch {
         let configured = live.current().limits.memory;
         let limit = configured.bytes.unwrap_or_else(|| self.cached_system_limit(now));
         live.memory.set_bound(MemoryBound { limit, percent: configured.percent });
-        self.allocator.set_limit(limit);
         let memory = live.memory.measure();
         self.trims.record_freed(now, live.memory.freed());
         if live.has_traffic.swap(false, Ordering::Relaxed) {

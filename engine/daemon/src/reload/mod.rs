@@ -30,6 +30,7 @@ use ringkeeper_core::memory::MemoryLimits;
 use ringkeeper_core::prepare::LiveChecks;
 use ringkeeper_core::text::AwaitingRestart;
 use ringkeeper_core::workers::Workers as _;
+use ringkeeper_net::ConnectionLimiter;
 use ringkeeper_runtime::AllCores;
 use ringkeeper_status::{AdminMetrics, Loaded, MemoryUse};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, Ordering};
@@ -103,12 +104,12 @@ pub(crate) struct Live {
 }
 
 impl Live {
-    pub(crate) fn new(current: Current) -> Live {
+    pub(crate) fn new(current: Current, connections: ConnectionLimiter) -> Live {
         Live {
             version: AtomicU64::new(0),
             current: Mutex::new(Arc::new(current)),
             applied_versions: Mutex::default(),
-            memory: MemoryMeter::new(),
+            memory: MemoryMeter::new(connections),
             pressure_causes: Mutex::default(),
             has_traffic: AtomicBool::new(false),
             is_only_voter: AtomicBool::new(false),
@@ -157,6 +158,17 @@ impl Live {
     /// Returns the paths that are filling the memory, the leak first. They are known before the usage is high.
     pub(crate) fn growing_paths(&self) -> Vec<String> {
         self.pressure_causes.lock().paths()
+    }
+
+    /// Returns a warning while clients are denied watches for lack of memory. Anyone can read it, so it names none.
+    pub(crate) fn watch_warning(&self) -> Option<String> {
+        // An idle executor does not withdraw its report.
+        let limits = Some(self.memory_limits()).filter(|limits| limits.bound.is_near(limits.used + limits.reserved));
+        let paths = limits.and(self.pressure_causes.lock().largest_watcher())?.paths;
+        Some(format!(
+            "memory is low: the clients with the most watches get no new ones; the server log names the largest, which \
+             has {paths}"
+        ))
     }
 
     /// Returns the voters under memory pressure that follow this server.
@@ -246,7 +258,7 @@ mod tests {
             let file = Some(("f".into(), format!("dataDir=/d\n{line}").into_bytes()));
             Current::new(&Config::load(&Inputs { file, ..Inputs::default() }, 1).unwrap().0, Authentication::default())
         };
-        let live = Arc::new(Live::new(load("")));
+        let live = Arc::new(Live::new(load(""), ConnectionLimiter::default()));
         let (one, two) = (LiveView::new(Arc::clone(&live)), LiveView::new(Arc::clone(&live)));
         let take_new_limit = |executor: &LiveView| {
             let mut connections = None;

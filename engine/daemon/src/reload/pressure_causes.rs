@@ -1,13 +1,20 @@
-//! Names what is behind a high memory usage: the paths that grow, and the followers for which a leader limits them.
+//! Names what is behind a high memory usage: the paths that grow, the followers for which a leader limits them, and
+//! the client with too many watches.
 
 use ringkeeper_core::allowances::ExhaustedPath;
+use ringkeeper_core::frontend::LargestWatcher;
 use ringkeeper_status::MemoryUse;
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
 
 /// Number of paths that the status names.
 const MAX_NAMED_PATHS: usize = 5;
 /// A path with a smaller share of the tree may be a victim of the leak, so it is never named first.
 const LEAK_PERCENT: u8 = 5;
+/// Minimum time between two log lines about the largest watcher.
+const WATCHER_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 pub(super) struct PressureCauses {
@@ -18,6 +25,9 @@ pub(super) struct PressureCauses {
     /// The namespace that has grown most.
     fastest: Option<String>,
     has_logged_fastest: bool,
+    /// The largest watcher of each executor that has one.
+    watchers: BTreeMap<u8, LargestWatcher>,
+    logged_watcher: Option<(Instant, LargestWatcher)>,
 }
 
 impl PressureCauses {
@@ -58,6 +68,26 @@ impl PressureCauses {
             self.exhausted.push(found);
             self.exhausted.sort_by_key(|known| Reverse(known.percent));
             self.exhausted.truncate(MAX_NAMED_PATHS);
+        }
+    }
+
+    pub(super) fn largest_watcher(&self) -> Option<LargestWatcher> {
+        self.watchers.values().copied().max_by_key(|watcher| watcher.paths)
+    }
+
+    /// Notes the largest watcher of an executor, and logs that of the server if it is a new one.
+    pub(super) fn report_watcher(&mut self, now: Instant, executor: u8, watcher: Option<LargestWatcher>) {
+        self.watchers.remove(&executor);
+        self.watchers.extend(watcher.map(|watcher| (executor, watcher)));
+        let Some(largest @ LargestWatcher { peer, session, paths }) = self.largest_watcher() else { return };
+        if self.logged_watcher.is_none_or(|(at, logged)| logged.peer != peer && now - at >= WATCHER_LOG_INTERVAL) {
+            self.logged_watcher = Some((now, largest));
+            let client = SocketAddr::new(peer.ip().to_canonical(), peer.port());
+            warn!(
+                %client, %session, watches = paths,
+                "memory is low: rejecting new watches of the clients with the most; restart this client if it leaks \
+                 them, or give the server more memory"
+            );
         }
     }
 

@@ -2,10 +2,12 @@
 
 use super::{Current, Live, ORACLE_ABSENT, ORACLE_PERMITS};
 use ringkeeper_core::allowances::ExhaustedPath;
+use ringkeeper_core::frontend::Frontend;
 use ringkeeper_core::memory::{Contents, MemoryLimits, PressureReport};
 use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
 
 /// One executor's view of the shared state: the version that it has applied.
 #[derive(Debug)]
@@ -81,6 +83,11 @@ impl LiveView {
             self.live.memory.set_contents(contents, followers);
         }
         self.live.memory.measure()
+    }
+
+    /// Reports the largest watcher of this executor.
+    pub(crate) fn report_watcher(&self, now: Instant, frontend: &mut Frontend) {
+        self.live.pressure_causes.lock().report_watcher(now, frontend.index(), frontend.take_largest_watcher());
     }
 
     /// Reports paths that have used up their allowance under memory pressure.

@@ -11,6 +11,7 @@ mod resources;
 mod security;
 
 pub use checks::{check_addresses, check_runtime};
+pub use resources::memory_bound;
 
 use crate::admin::AdminContext;
 use crate::audit::AuditLog;
@@ -136,7 +137,7 @@ fn start_operator(
 ) -> Result<(Arc<Live>, ConnectionLimiter), ServerFailed> {
     let max_connections = max_connections(config, fd_limit);
     let limiter = ConnectionLimiter::new(connection_limits(&config.limits, max_connections));
-    let live = Arc::new(Live::new(Current::new(config, reloaders.credentials.clients.clone())));
+    let live = Arc::new(Live::new(Current::new(config, reloaders.credentials.clients.clone()), limiter.clone()));
     let operator = Operator {
         live: Arc::clone(&live),
         started: config.clone(),

@@ -6,7 +6,7 @@ use ringkeeper_host::cgroup;
 use ringkeeper_txnlog::disk::space_of;
 
 /// Returns the memory limit at startup. `limit` is 0 if it is neither configured nor detected.
-pub(super) fn memory_bound(config: &Config) -> MemoryBound {
+pub fn memory_bound(config: &Config) -> MemoryBound {
     let memory = config.limits.memory;
     MemoryBound { limit: memory.bytes.or_else(cgroup::memory_limit).unwrap_or(0), percent: memory.percent }
 }

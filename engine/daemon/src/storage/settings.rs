@@ -34,6 +34,9 @@ impl Drop for Download {
 /// A snapshot is loaded in chunks of at most this fraction of the memory limit. The buffers take three times as much, and
 /// must fit above a tree that has reached the threshold of memory pressure.
 const CHUNK_FRACTION: u64 = 128;
+/// By default, a batch of the log takes at most this fraction of the memory limit. A catch-up reads it into two buffers.
+const BATCH_FRACTION: u64 = 128;
+const MIN_BATCH_BYTES: u64 = 512 << 10;
 /// A mistake of the evening can still be undone on the next morning.
 const DEFAULT_HISTORY_AGE: Duration = Duration::from_secs(24 * 3600);
 
@@ -56,13 +59,19 @@ impl StorageSettings {
         let (log, snapshots) = (&config.log, &config.snapshots);
         // The configuration has validated the text.
         let purge_interval = config.settings.text(&keys::PURGE_INTERVAL).and_then(parse_purge_interval);
+        let batch_bytes = match memory_limit == 0 || config.settings.given(&keys::LOG_BATCH_MAX_BYTES).is_some() {
+            true => u64::from(log.batch_max_bytes),
+            false => {
+                u64::from(log.batch_max_bytes).min(1 << (memory_limit / BATCH_FRACTION).max(MIN_BATCH_BYTES).ilog2())
+            }
+        };
         StorageSettings {
             storage_dirs: StorageDirs::from_config(config),
             driver: log.driver,
             log: LogConfig {
                 durability: log.durability,
                 segment_bytes: log.segment_bytes,
-                batch_bytes: log.batch_max_bytes as usize,
+                batch_bytes: batch_bytes as usize,
                 batch_delay: log.batch_max_delay,
                 writes_in_flight: log.max_writes_in_flight as usize,
                 sync_delay: log.sync_delay,

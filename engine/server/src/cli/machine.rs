@@ -35,6 +35,7 @@ pub(super) fn check(config: &Config) -> Findings {
         Err(error) => findings.errors.push((error.status(), error.to_string())),
     }
     findings.warnings.extend(check_secret_permissions(config));
+    findings.warnings.extend(start::memory_bound(config).warning());
     let names = host_names(config);
     for (name, result) in names.iter().zip(resolve_all(&names.iter().map(|name| &*name.host).collect::<Vec<_>>())) {
         let Err(reason) = result else { continue };

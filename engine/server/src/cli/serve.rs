@@ -37,7 +37,8 @@ pub(super) fn run(file: ConfigFile, flags: Vec<SettingFlag>) -> Result<ExitCode,
     let (config, problems) = load_config(&inputs)?;
     let kerberos_warning = configure_kerberos(&config);
     let logging = logging::start(&config.logging)?;
-    for warning in problems.warnings.iter().map(ToString::to_string).chain(kerberos_warning) {
+    let memory_warning = start::memory_bound(&config).warning();
+    for warning in problems.warnings.iter().map(ToString::to_string).chain(kerberos_warning).chain(memory_warning) {
         tracing::warn!(target: LOG_TARGET, "{warning}");
     }
     let reload = Box::new(move || {

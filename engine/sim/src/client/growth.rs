@@ -9,6 +9,7 @@ pub(super) const LEAK: &str = "/leak";
 /// The first steps create the znodes that the later ones change.
 pub(super) const SETUP_STEPS: usize = 24;
 const LEAKED: [u8; 600] = [0; 600];
+const WATCHED_NAME_BYTES: usize = 16_000;
 
 /// Returns the request of a step.
 pub(super) fn request(xid: i32, growth: Growth, step: usize) -> Vec<u8> {
@@ -34,6 +35,10 @@ pub(super) fn request(xid: i32, growth: Growth, step: usize) -> Vec<u8> {
         (Growth::CreatesInManyNamespaces, None) => single(Request::Create(create(format!("{LEAK}{step}"), &[], 0))),
         (Growth::CreatesInManyNamespaces, Some(change)) => {
             single(Request::Create(create(format!("{LEAK}{}/n-", change % SETUP_STEPS), &LEAKED, 2)))
+        }
+        (Growth::Watches, change) => {
+            let path = format!("{LEAK}/{step:0WATCHED_NAME_BYTES$}");
+            single(Request::Exists { path: path.into(), watch: change.is_some() })
         }
         (Growth::FirstChanges, None) => multi(created.map(MultiOp::Create).collect()),
         (Growth::FirstChanges, Some(change)) => {

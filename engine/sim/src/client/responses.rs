@@ -162,7 +162,7 @@ impl Client {
         match &asked.what {
             What::Read(..) => self.read_is_true(world, who, &asked.what, (zxid, err), body),
             What::SetWatches => self.watching.replayed(&world.check, zxid),
-            What::Ping => {}
+            What::Ping | What::Grow(Growth::Watches, _) => {}
             What::Sync => {
                 assert!(zxid >= asked.floor, "{who}: a sync must show what was acknowledged before: {}", asked.floor);
                 assert_eq!(err, 0, "{who}");

@@ -38,6 +38,8 @@ pub enum Growth {
     FirstChanges,
     /// It gives each of its znodes an ACL of its own, as long as the shared one.
     OwnAcls,
+    /// It watches ever new paths.
+    Watches,
 }
 
 /// Temporary memory, such as that of a listing or a snapshot.
@@ -55,7 +57,7 @@ pub struct Peak {
 pub(super) fn plan(seed: u64) -> Plan {
     use Growth::*;
     let rng = &mut Rng::new(seed ^ 0x3E30);
-    let growth = rng.pick(&[None, Creates, CreatesInManyNamespaces, FirstChanges, OwnAcls]);
+    let growth = rng.pick(&[None, Creates, CreatesInManyNamespaces, FirstChanges, OwnAcls, Watches]);
     let (voters, percent, smallest) = (rng.pick(&[3, 3, 3, 5]), rng.pick(&[90, 97, 98, 98]), 128 << 20);
     let mut limits: Vec<u64> = (0..voters).map(|_| rng.pick(&[128, 129, 256, 256]) << 20).collect();
     limits[rng.below(voters as u64) as usize] = smallest;

@@ -1,7 +1,8 @@
-//! Models the memory usage of the servers, runs their policy on it, and checks three rules:
+//! Models the memory usage of the servers, runs their policy on it, and checks four rules:
 //!
 //! - No voter passes its limit, as long as the tree grows by little between two reports.
 //! - Below the last level, an application that does not grow gets no rejection.
+//! - Watches alone never cause the last level.
 //! - Pressure from a peak ends with the peak.
 
 use super::World;
@@ -69,7 +70,9 @@ impl World {
         }
         // The allocator keeps what deletes have freed.
         let grown = (tree + freed).cast_signed() - self.memory.tree_at_rest.get_or_insert(tree).cast_signed();
-        let lasting = plan.at_rest.saturating_add_signed(grown * (SCALE * plan.copies).cast_signed());
+        let watches: usize = process.executors.iter_mut().map(|one| one.event_loop.frontend().watch_bytes()).sum();
+        let leaked = if plan.growth == Growth::Watches { watches as u64 } else { 0 };
+        let lasting = plan.at_rest.saturating_add_signed(grown * (SCALE * plan.copies).cast_signed()) + leaked;
         // In the end, an operator adds memory.
         let bound = MemoryBound { limit: plan.limits[at] << u8::from(self.fault_free), percent: plan.percent };
         let peak = peak_usage(plan, at, meter.since, now, lasting);
@@ -82,6 +85,11 @@ impl World {
         assert!(
             !is_at_rest || limits.pressure == Pressure::None,
             "server {at} is under pressure after a peak: {limits:?}"
+        );
+
+        assert!(
+            plan.growth != Growth::Watches || peak.is_some() || limits.pressure != Pressure::Severe,
+            "watches have stopped all clients of server {at}: {limits:?}"
         );
 
         let unscaled = MemoryLimits {

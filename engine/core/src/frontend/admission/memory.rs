@@ -1,15 +1,11 @@
 //! The memory that a frontend's clients may occupy, as the driver has last measured it.
 
 use super::Usage;
-use crate::defect::inject_bug;
 use crate::jute::{Item, MultiOp, OpCode, Request};
-use crate::memory::{Budgets, MemoryLimits, Pressure};
-use crate::watch::{WATCH_BYTES, WatchTable};
+use crate::memory::{Budgets, MemoryLimits};
 
 /// Memory for events and long reads, however short the longest reply is.
 const MIN_BUFFERS: usize = 16 << 20;
-/// Watched paths up to which a connection is not to blame for the memory of watches: locks and elections need few.
-const FEW_WATCHES: usize = 64;
 
 /// Each size is `usize::MAX` if it has no limit.
 #[derive(Debug)]
@@ -21,13 +17,9 @@ pub struct Memory {
     pending_requests: usize,
     multi_operations: usize,
     usual_input: usize,
-    /// The bytes at which the [`MemoryLimits::watch_allowance`] ends.
-    few_watch_bytes_max: Option<usize>,
     pub is_observer: bool,
-    is_severe: bool,
-    /// While watches fill the memory: the bytes that they had when that was noticed, with some slack. Connections
-    /// with many can replace watches that have fired, but get no others.
-    watch_bytes_max: Option<usize>,
+    /// See [`MemoryLimits::is_exhausted`].
+    pub is_exhausted: bool,
 }
 
 impl Memory {
@@ -41,26 +33,18 @@ impl Memory {
             pending_requests: usize::MAX,
             multi_operations: usize::MAX,
             usual_input: usize::MAX,
-            few_watch_bytes_max: None,
             is_observer: false,
-            is_severe: false,
-            watch_bytes_max: None,
+            is_exhausted: false,
         }
     }
 
-    /// `watch_bytes`: what the watches of this frontend take now.
-    pub fn set_limits(&mut self, limits: &MemoryLimits, budgets: &Budgets, others: &Usage, watch_bytes: usize) {
+    pub fn set_limits(&mut self, limits: &MemoryLimits, budgets: &Budgets) {
         self.buffers = budgets.buffers.min(self.max_reply.max(MIN_BUFFERS));
         self.all_buffers = budgets.all_buffers.min(self.max_reply.max(MIN_BUFFERS));
         self.longest_reply = self.max_reply.min(budgets.reply);
         (self.pending_requests, self.multi_operations) = (budgets.pending, budgets.multi_operations);
         (self.usual_input, self.is_observer) = (limits.usual_input(), limits.is_observer);
-        let allowance = limits.watch_allowance.map(|bytes| bytes as usize / (1 + others.in_use));
-        self.few_watch_bytes_max = allowance.map(|bytes| self.few_watch_bytes_max.unwrap_or(watch_bytes + bytes));
-        self.is_severe = limits.pressure == Pressure::Severe;
-        inject_bug!(limits.defects, PeakRejectsWatches => self.is_severe |= allowance.is_some());
-        let is_full = limits.most_watch_bytes.is_some_and(|most| (watch_bytes + others.watch_bytes) as u64 >= most);
-        self.watch_bytes_max = is_full.then(|| self.watch_bytes_max.unwrap_or(watch_bytes + watch_bytes / 128));
+        self.is_exhausted = limits.is_exhausted();
     }
 
     /// Returns the bytes that responses may take.
@@ -86,17 +70,6 @@ impl Memory {
     /// Returns the longest request that memory allows while the server is not nearly full.
     pub fn usual_input(&self) -> usize {
         self.usual_input
-    }
-
-    pub fn is_exhausted(&self) -> bool {
-        self.few_watch_bytes_max.is_some()
-    }
-
-    /// Returns true if the connection in this slot may watch so many more paths.
-    pub fn allows_watches(&self, watches: &WatchTable, slot: u32, paths: usize) -> bool {
-        let fits = |max| watches.bytes() + paths * WATCH_BYTES <= max;
-        let is_few = || watches.paths_of(slot) + paths <= FEW_WATCHES && self.few_watch_bytes_max.is_none_or(fits);
-        !self.is_severe && (!self.is_exhausted() && self.watch_bytes_max.is_none_or(fits) || is_few())
     }
 
     /// Returns false if running this multi would take more memory than is left.

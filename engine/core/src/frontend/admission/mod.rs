@@ -4,8 +4,10 @@ mod large_requests;
 mod memory;
 mod sessions;
 mod totals;
+mod watch_memory;
 
 pub use large_requests::LargeRequests;
 pub use memory::Memory;
 pub use sessions::SessionAdmission;
 pub use totals::{Share, Totals, Usage};
+pub use watch_memory::{LargestWatcher, WatchDemand, WatchMemory};

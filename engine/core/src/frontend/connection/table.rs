@@ -110,7 +110,10 @@ impl Connections {
 
     pub fn invariants(&self, watches: &WatchTable) -> Result<(), Violation> {
         require(self.count() == self.iter().count(), "each slot is in use, leaving or free")?;
-        require(self.free.iter().all(|slot| watches.paths_of(*slot) == 0), "a free slot has no watches")?;
+        require(
+            self.free.iter().all(|slot| watches.paths_of(*slot) + watches.bytes_of(*slot) == 0),
+            "a free slot has no watches",
+        )?;
         self.iter().try_for_each(Conn::invariants)
     }
 }

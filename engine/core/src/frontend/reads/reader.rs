@@ -9,7 +9,7 @@ use super::viewer::Viewer;
 use crate::acl::{ANY_SASL_USER, Id, perms, user_name};
 use crate::defect::inject_bug;
 use crate::error_code::ErrorCode;
-use crate::frontend::admission::{Memory, Usage};
+use crate::frontend::admission::{Memory, Usage, WatchMemory};
 use crate::frontend::monitoring::LimitCounts;
 use crate::frontend::protocol::Dialect;
 use crate::ids::SessionId;
@@ -43,6 +43,7 @@ pub struct Shared<'a> {
     pub listings: &'a mut ListingCache,
     pub limit_counts: &'a mut LimitCounts,
     pub memory: &'a Memory,
+    pub watch_memory: &'a mut WatchMemory,
     /// What the other frontends hold.
     pub others: &'a Usage,
     pub slice: Slice,

@@ -1,14 +1,16 @@
 //! Limits on the number and the memory of watches.
 
 use super::reader::Reader;
+use crate::frontend::admission::WatchDemand;
 use crate::jute::SetWatches;
-use crate::watch::{WatchKind, WatcherType};
+use crate::watch::{WatchKind, WatcherType, watch_bytes};
 
 impl Reader<'_> {
     /// Returns true if the connection may set this watch; counts the rejection if not. What it has already counts
     /// against no limit: neither a watch that it renews, nor a path that it watches in another way.
     pub(super) fn admits_watch(&mut self, path: &str, kind: WatchKind) -> bool {
-        if self.is_within_limits(1, 1) {
+        let bytes = watch_bytes(path);
+        if self.is_within_limits(1, 1) && self.shared.watch_memory.is_ample() && self.has_memory_for(bytes, false) {
             return true;
         }
         let same = match kind {
@@ -18,7 +20,8 @@ impl Reader<'_> {
             WatchKind::Recursive => WatcherType::PersistentRecursive,
         };
         let has = |which| self.shared.watches.contains(self.requester.slot, path, which);
-        let is_admitted = has(same) || self.is_within_limits(1, usize::from(!has(WatcherType::Any)));
+        let (is_renewed, paths) = (has(same), usize::from(!has(WatcherType::Any)));
+        let is_admitted = is_renewed || self.is_within_limits(1, paths) && self.has_memory_for(paths * bytes, false);
         self.shared.limit_counts.watches_refused += u64::from(!is_admitted);
         is_admitted
     }
@@ -29,8 +32,11 @@ impl Reader<'_> {
     pub(super) fn admits_restored_watches(&mut self, watches: &SetWatches<'_>) -> bool {
         let SetWatches { data, exist, child, persistent, persistent_recursive, .. } = watches;
         let count = data.len() + exist.len() + child.len() + persistent.len() + persistent_recursive.len();
-        let has_memory = self.has_memory_for(count);
-        if count == 0 || has_memory && !self.requester.has_new_session || self.is_within_limits(count, count) {
+        let lists = [data, exist, child, persistent, persistent_recursive];
+        let bytes = lists.into_iter().flat_map(|paths| paths.iter()).map(|path| watch_bytes(&path)).sum();
+        let is_resumed = !self.requester.has_new_session;
+        let has_memory = self.has_memory_for(bytes, is_resumed);
+        if count == 0 || has_memory && (is_resumed || self.is_within_limits(count, count)) {
             return true;
         }
         self.shared.limit_counts.watches_refused += 1;
@@ -38,16 +44,17 @@ impl Reader<'_> {
         false
     }
 
-    fn has_memory_for(&self, paths: usize) -> bool {
-        self.shared.memory.allows_watches(self.shared.watches, self.requester.slot, paths)
+    fn has_memory_for(&mut self, added: usize, is_restored: bool) -> bool {
+        let (slot, table) = (self.requester.slot, &*self.shared.watches);
+        let (own, total) = (table.bytes_of(slot), table.bytes() + self.shared.others.watch_bytes);
+        self.shared.watch_memory.admits(WatchDemand { slot, own, added, total, is_restored })
     }
 
     /// Returns true if the connection may get so many more watches, on so many more paths.
     fn is_within_limits(&self, watches: usize, paths: usize) -> bool {
         let (limits, table) = (&self.viewer.config.limits, &*self.shared.watches);
         let fits_connection = || table.paths_of(self.requester.slot) + paths <= limits.connection_watches;
-        self.has_memory_for(paths)
-            && table.summary().watches + self.shared.others.watches + watches <= limits.watches
+        table.summary().watches + self.shared.others.watches + watches <= limits.watches
             && (limits.connection_watches == usize::MAX || paths == 0 || fits_connection())
     }
 }
@@ -55,7 +62,7 @@ impl Reader<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::frontend::admission::{Memory, Usage};
+    use crate::frontend::admission::{Memory, Usage, WatchMemory};
     use crate::frontend::config::{FrontendConfig, Limits};
     use crate::frontend::monitoring::LimitCounts;
     use crate::frontend::protocol::Dialect;
@@ -66,14 +73,15 @@ mod tests {
     use crate::watch::WatchTable;
 
     fn with_reader(limits: Limits, pressure: Pressure, test: impl FnOnce(&mut Reader<'_>)) {
-        let (config, tree, mut memory) = (FrontendConfig { limits, ..Default::default() }, Tree::new(), Memory::new(0));
-        let memory_limits = MemoryLimits { pressure, ..MemoryLimits::default() };
-        memory.set_limits(&memory_limits, &memory_limits.budgets(1, 0, 0), &Usage::default(), 0);
+        let (config, tree, memory) = (FrontendConfig { limits, ..Default::default() }, Tree::new(), Memory::new(0));
+        let mut watch_memory = WatchMemory::default();
+        watch_memory.set_limits(&MemoryLimits { pressure, ..MemoryLimits::default() }, 0);
         let shared = Shared {
             watches: &mut WatchTable::default(),
             listings: &mut ListingCache::default(),
             limit_counts: &mut LimitCounts::default(),
             memory: &memory,
+            watch_memory: &mut watch_memory,
             others: &Usage::default(),
             slice: crate::frontend::reads::Slice { quantum: None, is_overtaken: false },
         };

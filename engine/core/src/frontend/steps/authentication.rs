@@ -80,7 +80,7 @@ impl Frontend {
 
     /// Adds identities that the client has proved. If it would have too many, closes the connection and returns false.
     fn add_identities(&mut self, id: ConnId, xid: i32, ids: Vec<Id>) -> bool {
-        let added = self.conns[id].client.add_identities(ids, self.memory.is_exhausted());
+        let added = self.conns[id].client.add_identities(ids, self.memory.is_exhausted);
         match added {
             Ok(None) => {}
             Ok(Some(work)) => self.scheduler.charge(&mut self.conns[id], "addauth", work),

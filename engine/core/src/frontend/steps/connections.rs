@@ -187,11 +187,15 @@ impl Frontend {
 
     pub(super) fn remove(&mut self, id: ConnId) {
         self.cancel_long_reads(id);
+        if self.watch_memory.largest() == Some(id.slot) {
+            self.watch_memory.closed_largest = self.largest_watcher();
+        }
         let mut conn = self.conns.remove(id, &self.watches);
         self.liveness.closed(&conn, &mut self.to_replica);
         self.scheduler.remove(&conn);
         self.write_window.remove(&conn);
         self.congestion.remove(&conn);
+        self.watch_memory.remove(id.slot);
         self.pending.remove_all(&conn.requests);
         self.addresses.closed(self.now, conn.client.address(), conn.work());
         self.to_replica.push(FrontendRequest::Gone { conn: id, session: conn.session.id() });

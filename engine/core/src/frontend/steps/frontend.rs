@@ -2,7 +2,9 @@
 
 use crate::allowances::{Allowances, ExhaustedPath};
 use crate::exchange::Inbox;
-use crate::frontend::admission::{LargeRequests, Memory, SessionAdmission, Share, Totals, Usage};
+use crate::frontend::admission::{
+    LargeRequests, LargestWatcher, Memory, SessionAdmission, Share, Totals, Usage, WatchMemory,
+};
 use crate::frontend::config::{FrontendConfig, Limits};
 use crate::frontend::connection::{Conn, Connections, Liveness, Outputs, PendingTotals, SaslSteps};
 use crate::frontend::events::{EventStore, QueuedEvents};
@@ -38,6 +40,7 @@ pub struct Frontend {
 
     pub(super) share: Share,
     pub(super) memory: Memory,
+    pub(super) watch_memory: WatchMemory,
     pub(super) allowances: Allowances,
     pub(super) sessions: SessionAdmission,
     pub(super) large_requests: LargeRequests,
@@ -72,6 +75,7 @@ impl Frontend {
             answered: Vec::new(),
             overtaking: BTreeMap::new(),
             share: Share::default(),
+            watch_memory: WatchMemory::default(),
             allowances: Allowances::default(),
             sessions: SessionAdmission::default(),
             large_requests: LargeRequests::default(),
@@ -165,11 +169,32 @@ impl Frontend {
     /// `largest_data`: the longest data that a znode may have.
     pub fn set_memory_limits(&mut self, limits: &MemoryLimits, largest_data: usize) -> Budgets {
         let budgets = limits.budgets(1 + self.share.others.in_use, largest_data, self.pending.bytes());
-        self.memory.set_limits(limits, &budgets, &self.share.others, self.watches.bytes());
+        self.memory.set_limits(limits, &budgets);
+        self.watch_memory.set_limits(limits, self.watches.bytes() + self.share.others.watch_bytes);
         self.congestion.set_limit(self.memory.buffers());
         self.allowances.set_pressure(limits.pressure);
         self.sessions.set_allowance(limits.session_allowance);
         budgets
+    }
+
+    /// Returns the largest watcher. One that is closed, as after a failure to restore its watches, is returned once.
+    pub fn take_largest_watcher(&mut self) -> Option<LargestWatcher> {
+        self.watch_memory.closed_largest.take().or_else(|| self.largest_watcher())
+    }
+
+    pub(super) fn largest_watcher(&self) -> Option<LargestWatcher> {
+        let slot = self.watch_memory.largest()?;
+        let conn = self.conns.in_slot(slot)?;
+        Some(LargestWatcher {
+            peer: conn.client.peer(),
+            session: conn.session.id(),
+            paths: self.watches.paths_of(slot),
+        })
+    }
+
+    /// Returns the approximate memory of this frontend's watches.
+    pub fn watch_bytes(&self) -> usize {
+        self.watches.bytes()
     }
 
     /// Returns the paths that have used up their allowance under memory pressure since the last call.

@@ -66,6 +66,7 @@ impl Frontend {
             listings: &mut self.listings,
             limit_counts: &mut self.counters.limits,
             memory: &self.memory,
+            watch_memory: &mut self.watch_memory,
             others: &self.share.others,
             slice,
         };

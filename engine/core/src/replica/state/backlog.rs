@@ -4,13 +4,13 @@
 use crate::frame::{Frame, FrameBatch};
 use crate::ids::{Instant, Zxid};
 use crate::invariant::{Violation, require};
+use crate::memory::MAX_WINDOW;
 use core::time::Duration;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Bytes above which committed transactions are applied whatever the budget. Nothing else slows the leader down for a
-/// follower that applies more slowly than it logs, so this bounds the follower's memory.
-const BYTES_MAX: usize = 16 << 20;
+/// See [`Backlog::is_overfull`]. It holds a batch of the usual size, however little memory is left.
+const MIN_CAPACITY: usize = 2 << 20;
 /// Time for which a leader may be behind before it stops preparing until it has caught up.
 const LEADER_LAG_MAX: Duration = Duration::from_millis(100);
 /// Time for which a follower may be behind before its clients are better off elsewhere.
@@ -22,6 +22,8 @@ pub struct Backlog {
     /// Position of the next frame in the first batch.
     at: usize,
     bytes: usize,
+    /// See [`MemoryLimits::learner_window`](crate::memory::MemoryLimits::learner_window).
+    pub window: usize,
     committed: Zxid,
     /// A time at which a step left committed transactions unapplied, and the newest of them.
     behind: Option<(Instant, Zxid)>,
@@ -32,12 +34,20 @@ pub struct Backlog {
 impl Backlog {
     pub fn new(tail: Vec<Arc<FrameBatch>>) -> Backlog {
         let bytes = tail.iter().map(|batch| batch.as_bytes().len()).sum();
-        Backlog { batches: tail.into(), at: 0, bytes, committed: Zxid::ZERO, behind: None, generation: 0 }
+        Backlog {
+            batches: tail.into(),
+            at: 0,
+            bytes,
+            window: MAX_WINDOW,
+            committed: Zxid::ZERO,
+            behind: None,
+            generation: 0,
+        }
     }
 
     /// Drops everything, because the log begins again behind an installed snapshot.
     pub fn restart(&mut self) {
-        *self = Backlog { generation: self.generation + 1, ..Backlog::new(Vec::new()) };
+        *self = Backlog { generation: self.generation + 1, window: self.window, ..Backlog::new(Vec::new()) };
     }
 
     pub fn generation(&self) -> u32 {
@@ -52,8 +62,10 @@ impl Backlog {
         self.bytes
     }
 
+    /// Returns true if committed transactions must be applied whatever the budget. Nothing else slows the leader down
+    /// for a follower that applies more slowly than it logs, so this bounds the follower's memory.
     pub fn is_overfull(&self) -> bool {
-        self.bytes > BYTES_MAX
+        self.bytes > MIN_CAPACITY.max(2 * self.window)
     }
 
     pub fn append(&mut self, batch: Arc<FrameBatch>) {

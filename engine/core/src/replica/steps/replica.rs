@@ -123,6 +123,12 @@ impl Replica {
         require(self.forwarded.is_empty() || self.role.leads_now_or_next(), "only a leader keeps forwarded requests")
     }
 
+    /// See [`MemoryLimits::learner_window`](crate::memory::MemoryLimits::learner_window).
+    pub fn set_window(&mut self, bytes: usize) {
+        self.zab.set_window(bytes);
+        self.backlog.window = bytes;
+    }
+
     /// Returns true if a step with these inputs cannot put off applying: the tree may have to be replaced, or too much
     /// waits.
     pub fn needs_writable_tree(&self, inputs: &[Input]) -> bool {

@@ -101,8 +101,8 @@ impl Leading {
         self.learners.values().filter_map(|learner| learner.sync.as_ref())
     }
 
-    pub(in crate::zab) fn snapshot_window(&self, learner: ServerId) -> Option<u64> {
-        self.learners.get(&learner)?.sync.as_ref()?.snapshot_window()
+    pub(in crate::zab) fn snapshot_window(&self, learner: ServerId, window: usize) -> Option<u64> {
+        self.learners.get(&learner)?.sync.as_ref()?.snapshot_window(window)
     }
 
     /// Passes the result of a read of the log to the synchronisation that requested it.

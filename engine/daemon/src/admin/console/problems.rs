@@ -99,7 +99,7 @@ fn server_problems(server: &Server, local_id: u8, leak: Option<&str>) -> Vec<Pro
         let seconds = report.clock_ms.unsigned_abs() as f64 / 1_000.0;
         add(Minor, format!("{name}: the clock is {seconds:.1} s {side} most other servers"), Some(help::CLOCK));
     }
-    if let Some(warning) = &report.expiry_warning {
+    for warning in [&report.watch_warning, &report.expiry_warning].into_iter().flatten() {
         add(Severe, format!("{name}: {warning}"), None);
     }
     if let Some(note) = &report.durability_note {

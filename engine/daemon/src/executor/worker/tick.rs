@@ -63,8 +63,16 @@ impl Worker {
         let sockets = self.clients.sockets();
         let budgets = event_loop.limit_memory(&limits, MAX_DATA_BYTES.min(sockets.max_frame()));
         let Budgets { input, request: longest_frame, input_per_tick, .. } = budgets;
-        let accepts_long_frames = budgets.accepts_long_requests(event_loop.frontend().submitted_bytes());
-        sockets.set_memory_limits(MemoryLimits { input, longest_frame, input_per_tick, accepts_long_frames });
+        let frontend = event_loop.frontend();
+        let accepts_long_frames = budgets.accepts_long_requests(frontend.submitted_bytes());
+        let all_long_frames = budgets.all_long_requests(frontend.index(), self.clock.now());
+        sockets.set_memory_limits(MemoryLimits {
+            input,
+            longest_frame,
+            input_per_tick,
+            accepts_long_frames,
+            all_long_frames,
+        });
     }
 
     fn update_membership_files(&self, replica: &ReplicaLoop) {
@@ -83,6 +91,7 @@ impl Worker {
         let (clients, sockets) = (&self.clients, self.clients.sockets());
         frontend.set_limits(self.context.live.current().limits.clients.clone());
         self.live.report_exhausted(frontend.take_exhausted_paths());
+        self.live.report_watcher(now, frontend);
         clients.warnings.log(now, frontend.limit_counts());
         clients.auth_failures.borrow_mut().log(now, frontend.take_auth_failures());
         for client in frontend.take_mismatched() {
