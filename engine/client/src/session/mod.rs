@@ -38,18 +38,21 @@ pub(crate) type Listener = Box<dyn Fn(Event) + Send + Sync>;
 struct HandshakeRetries {
     /// End of the first pass that is being repeated.
     began_at: Option<Instant>,
-    /// The result of the previous probe. One probe proves nothing: the server may have become ready after its close.
-    was_temporary: bool,
+    /// One probe proves nothing: the server may have become ready after its close.
+    has_probed: bool,
+    /// A probe has found a temporary reason. Later ones do not count: after its start, a server has no quorum at first.
+    is_temporary: bool,
 }
 
 impl HandshakeRetries {
     fn new() -> HandshakeRetries {
-        HandshakeRetries { began_at: None, was_temporary: true }
+        HandshakeRetries { began_at: None, has_probed: false, is_temporary: false }
     }
 
     fn should_retry(&mut self, timeout: Duration, is_temporary: impl FnOnce() -> bool) -> bool {
-        self.began_at.get_or_insert_with(Instant::now).elapsed() < timeout
-            && (std::mem::replace(&mut self.was_temporary, is_temporary()) || self.was_temporary)
+        let is_in_time = self.began_at.get_or_insert_with(Instant::now).elapsed() < timeout;
+        self.is_temporary = is_in_time && (self.is_temporary || is_temporary());
+        is_in_time && (!std::mem::replace(&mut self.has_probed, true) || self.is_temporary)
     }
 }
 
@@ -384,5 +387,15 @@ mod tests {
         [response, event].iter().for_each(|frame| session.handle_frame(&frame[PREFIX_LEN..]).unwrap());
         let shared = session.lock();
         assert_eq!((shared.response_zxid, shared.last_zxid), (7, 9));
+    }
+
+    #[test]
+    fn a_server_that_was_starting_gets_time_to_find_its_quorum() {
+        let retries = |probes: [bool; 3]| {
+            let mut retries = HandshakeRetries::new();
+            probes.map(|is_temporary| retries.should_retry(Duration::MAX, || is_temporary))
+        };
+        assert_eq!(retries([true, false, false]), [true; 3]);
+        assert_eq!(retries([false; 3]), [true, false, false]);
     }
 }
