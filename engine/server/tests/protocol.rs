@@ -386,8 +386,10 @@ fn a_client_that_takes_a_long_reply_slowly_keeps_its_session() {
         }
     }
     assert!(witness.exists("/mine", false).is_ok(), "it has pinged");
-    assert_eq!(client.reply().unwrap().1.len(), 9 + 30 * (9 + 4 + 1_000_000 + 68));
-    (0..pings).for_each(|_| assert_eq!(client.reply().unwrap().0.xid, -2));
+    // On a slow machine, pings overtake the read.
+    let replies = (0..=pings).map(|_| client.reply().unwrap());
+    let lengths: Vec<_> = replies.filter(|(header, _)| header.xid != -2).map(|(_, body)| body.len()).collect();
+    assert_eq!(lengths, [9 + 30 * (9 + 4 + 1_000_000 + 68)]);
     assert!(client.exists("/mine", false).is_ok());
 }
 
