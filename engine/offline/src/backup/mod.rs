@@ -33,7 +33,7 @@ pub use inventory::Chain;
 pub use local::{LocalSource, LogExport, export_log_after, stored_snapshots};
 pub use point_in_time::zookeeper_zxid;
 pub use restore::{BackupTooShort, Restored, Target, count_after, read_transactions, rebuild, rebuild_subtree};
-pub use run::{BackupResult, StaleBackup, take};
+pub use run::{BackupResult, CATCH_UP_TIMEOUT, POLL_INTERVAL, StaleBackup, take};
 pub use server_history::{ServerHistory, ServerRange, too_old};
 pub use snapshot_request::is_snapshot_requested;
 pub use source::{Checkpoint, Fetched, NoNewerSnapshot, Reach, ServerState, Source};

@@ -28,8 +28,8 @@ const MAX_REPLAY_SNAPSHOT_BYTES: u64 = 4 << 20;
 const MAX_REPLAY_LOG_BYTES: u64 = 16 << 20;
 /// Longest wait for transactions that the server has applied, but whose commit its log does not record yet. It restarts
 /// whenever the backup advances.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+pub const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
+pub const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const NEW_DIRECTORY_ADVICE: &str = "keep this directory, and begin a backup in a new one";
 
 /// What a run has added and deleted.

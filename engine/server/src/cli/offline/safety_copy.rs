@@ -10,11 +10,14 @@ use anyhow::Context as _;
 use ringkeeper_core::ids::{WallMs, Zxid};
 use ringkeeper_core::tree::{Applied, Tree};
 use ringkeeper_offline::Directories;
-use ringkeeper_offline::backup::{self, BackupDir, Reach, ServerState, Source as _, Target};
+use ringkeeper_offline::backup::{
+    self, BackupDir, CATCH_UP_TIMEOUT, POLL_INTERVAL, Reach, ServerState, Source as _, Target,
+};
 use ringkeeper_offline::files::directory_of;
 use ringkeeper_offline::source::write_snapshot;
 use std::fs::File;
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 
 /// Name prefix of the temporary directory in which a copy is built.
 const SCRATCH_PREFIX: &str = "ringkeeper-present";
@@ -62,7 +65,7 @@ pub(super) fn catch_up(server: &Address, tree: &mut Tree) -> anyhow::Result<Opti
     };
     let is_newest = |tree: &Tree| (tree.last_zxid(), tree.digest()) == (newest.zxid, newest.digest);
     let (mut written_at, mut has_matched) = (None, is_newest(tree));
-    let mut applied = Applied::default();
+    let (mut applied, mut progress_at) = (Applied::default(), Instant::now());
     // A server that is short of disk space sends only some of the transactions at a time.
     while tree.last_zxid() < newest.zxid {
         let after = tree.last_zxid();
@@ -74,8 +77,14 @@ pub(super) fn catch_up(server: &Address, tree: &mut Tree) -> anyhow::Result<Opti
             result.is_ok()
         })?;
         result?;
-        let has_advanced = fetched.reach == Reach::Continues && tree.last_zxid() > after;
-        anyhow::ensure!(has_advanced, "the server cannot send the transactions after {after}");
+        if tree.last_zxid() > after {
+            progress_at = Instant::now();
+        } else {
+            // The server sends a transaction only once its log records the commit, which follows a moment later.
+            std::thread::sleep(POLL_INTERVAL);
+        }
+        let continues = fetched.reach == Reach::Continues && progress_at.elapsed() < CATCH_UP_TIMEOUT;
+        anyhow::ensure!(continues, "the server cannot send the transactions after {after}");
     }
     anyhow::ensure!(has_matched, "the server has another history");
     Ok(written_at)
