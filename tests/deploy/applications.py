@@ -2,6 +2,8 @@
 
     applications.py leak flat|nested   creates znodes below /leaky/jobs, and never stops trying
     applications.py locks              takes locks, waits for locks and holds elections through each server, in ever new sessions
+    applications.py watch-leak SERVER  watches ever new paths that do not exist, and never stops trying
+    applications.py cache SERVER PATH  caches the children of PATH and takes locks, in one session; exits at the first harm
     applications.py rewrite MIB        overwrites a value with so many MiB, which adds no data
     applications.py ballast MIB        creates so many MiB below /ballast
     applications.py flood COUNT        overwrites a small value so many times, in pipelined requests
@@ -10,8 +12,8 @@
     applications.py delete-at-once PATH       deletes a subtree in one multi
     applications.py delete-one-by-one PATH    does so among other writes, and prints the last job that its queue got
 
-The first two keep their counters in /run/leak.json and /run/locks.json. They speak the protocol themselves, because
-Debian's kazoo does not survive error -127.
+The first four keep their counters in /run/NAME.json. They speak the protocol themselves, because Debian's kazoo does
+not survive error -127. SIGUSR1 makes the cache drop its connection and resume its session.
 """
 
 import contextlib
@@ -19,6 +21,7 @@ import itertools
 import json
 import os
 import re
+import signal
 import socket
 import struct
 import sys
@@ -28,12 +31,13 @@ from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 
 SERVERS = ["zk1", "zk2", "zk3"]
-CREATE, DELETE, GET_DATA, SET_DATA, GET_CHILDREN, SYNC, MULTI, CLOSE = 1, 2, 4, 5, 8, 9, 14, -11
+CREATE, DELETE, EXISTS, GET_DATA, SET_DATA, GET_CHILDREN, SYNC, MULTI, SET_WATCHES, CLOSE = 1, 2, 3, 4, 5, 8, 9, 14, 101, -11
 PERSISTENT, SEQUENTIAL, EPHEMERAL_SEQUENTIAL = 0, 2, 3
-SYSTEM_ERROR, NOT_ATTEMPTED, THROTTLED = -1, -2, -127
+SYSTEM_ERROR, NOT_ATTEMPTED, NO_NODE, THROTTLED = -1, -2, -101, -127
 ANY_VERSION = struct.pack(">i", -1)
 EVENT_XID = struct.pack(">i", -1)
-NODE_DELETED = 2
+SET_WATCHES_XID = -8
+NODE_DELETED, NODE_DATA_CHANGED = 2, 3
 MAX_JOBS_PER_MULTI = 400
 ROUNDS_PER_SESSION = 5
 PIPELINE_DEPTH = 500
@@ -72,11 +76,22 @@ def create_request(path: bytes, data: bytes = b"", mode: int = PERSISTENT) -> by
 
 class Session:
     def __init__(self, server: str) -> None:
-        with socket.create_connection((server, 2181), timeout=120) as connection:
-            self.stream = connection.makefile("rwb")
+        self.server, self.id, self.password, self.zxid = server, 0, bytes(16), 0
         # The type and path of each watch event so far.
         self.events: list[tuple[int, bytes]] = []
-        self.exchange(struct.pack(">iqiq", 0, 0, 40_000, 0) + sized(bytes(16)))
+        self.connect()
+
+    def connect(self) -> None:
+        with socket.create_connection((self.server, 2181), timeout=120) as connection:
+            self.stream = connection.makefile("rwb")
+        self.stream.write(sized(struct.pack(">iqiq", 0, self.zxid, 40_000, self.id) + sized(self.password)))
+        response = self.read_frame()
+        self.id, self.password = struct.unpack_from(">iiq", response)[2], split_sized(response[16:])[0]
+
+    def resume(self, data_watches: list[bytes]) -> None:
+        self.connect()
+        header = struct.pack(">iiqi", SET_WATCHES_XID, SET_WATCHES, self.zxid, len(data_watches))
+        body(self.exchange(header + b"".join(map(sized, data_watches)) + struct.pack(">ii", 0, 0)))
 
     def exchange(self, request: bytes) -> bytes:
         self.stream.write(sized(request))
@@ -87,6 +102,7 @@ class Session:
         while (frame := self.read_frame()).startswith(EVENT_XID):
             event = body(frame)
             self.events.append((int.from_bytes(event[:4], "big"), split_sized(event[8:])[0]))
+        self.zxid = max(self.zxid, struct.unpack_from(">iq", frame)[1])
         return frame
 
     def read_frame(self) -> bytes:
@@ -108,11 +124,11 @@ class Session:
     def delete(self, path: bytes) -> None:
         self.call(DELETE, sized(path) + ANY_VERSION)
 
-    def pipeline(self, operation: int, requests: Iterable[bytes]) -> Iterator[bytes]:
+    def pipeline(self, operation: int, requests: Iterable[bytes], parse: Callable[[bytes], bytes] = body) -> Iterator[bytes]:
         header, remaining = struct.pack(">ii", 1, operation), iter(requests)
         while batch := [sized(header + request) for request in itertools.islice(remaining, PIPELINE_DEPTH)]:
             self.stream.writelines(batch)
-            yield from [body(self.receive()) for _ in batch]
+            yield from map(parse, [self.receive() for _ in batch])
 
     def children(self, parent: bytes) -> list[bytes]:
         """Returns their paths, in order."""
@@ -174,6 +190,23 @@ def leak(job: Callable[[bytes], list[bytes]]) -> None:
             counters["error"] = rejection.code
         except OSError:
             sessions.pop(server, None)
+
+
+def leak_watches(server: str) -> None:
+    """Stays on one connection, because its watches would end with it."""
+    session = Session(server)
+    requests = (sized(b"/leaky/jobs/finished-job-%09d/result" % number) + b"\1" for number in itertools.count())
+    counters = {"session": session.id, "rejections": 0, "rejections_in_a_row": 0, "error": 0}
+    while True:
+        responses = session.pipeline(EXISTS, itertools.islice(requests, PIPELINE_DEPTH), parse=bytes)
+        # A watch on a missing znode is set despite the error.
+        errors = [code for response in responses if (code := struct.unpack_from(">iqi", response)[2]) != NO_NODE]
+        is_rejected = len(errors) == PIPELINE_DEPTH
+        counters["rejections"] += is_rejected
+        counters["rejections_in_a_row"] = counters["rejections_in_a_row"] + 1 if is_rejected else 0
+        counters["error"] = errors[-1] if errors else 0
+        publish("watch-leak", counters)
+        time.sleep(0.1 if is_rejected else 0)
 
 
 def sessions_rejected_for_memory(server: str) -> int:
@@ -277,6 +310,50 @@ def locks() -> None:
         time.sleep(0.1)
 
 
+class Cache:
+    """Watches all children of a znode in one session, which also takes locks. Another session changes them and holds locks."""
+
+    def __init__(self, server: str, parent: bytes) -> None:
+        self.session, self.other = Session(server), Session(server)
+        self.paths = self.session.children(parent)
+        self.locker = Locker(server)
+        self.locker.parent = os.path.dirname(parent)
+        self.must_reconnect = threading.Event()
+
+    def watch(self, paths: list[bytes]) -> list[bytes]:
+        return [split_sized(response)[0] for response in self.session.pipeline(GET_DATA, (sized(path) + b"\1" for path in paths))]
+
+    def follow_change(self, paths: list[bytes], while_disconnected: bool = False) -> None:
+        self.session.events.clear()
+        if while_disconnected:
+            self.session.stream.close()
+        value = os.urandom(50)
+        self.other.multi(SET_DATA, [sized(path) + sized(value) + ANY_VERSION for path in paths])
+        if while_disconnected:
+            self.session.resume(self.paths)
+        self.session.call(SYNC, sized(self.locker.parent))
+        events = sorted(self.session.events)
+        assert events == [(NODE_DATA_CHANGED, path) for path in paths], f"{len(events)} events for {len(paths)} changes"
+        assert set(self.watch(paths)) == {value}, "the cache is stale"
+
+    def run(self) -> None:
+        signal.signal(signal.SIGUSR1, lambda *_: self.must_reconnect.set())
+        self.watch(self.paths)
+        reconnects = 0
+        for rounds, path in enumerate(itertools.cycle(self.paths), 1):
+            if self.must_reconnect.is_set():
+                self.must_reconnect.clear()
+                self.follow_change([path], while_disconnected=True)
+                reconnects += 1
+            self.locker.lock_and_unlock(self.session)
+            self.locker.wait_for_lock(self.other, self.session)
+            assert not any(self.locker.counters.values()), self.locker.counters
+            self.follow_change([path])
+            self.follow_change(self.paths)
+            publish("cache", {"rounds": rounds, "reconnects": reconnects})
+            time.sleep(0.5)
+
+
 def rewrite(mebibytes: int) -> None:
     session = Session(SERVERS[0])
     for _ in range(mebibytes * 8):
@@ -360,6 +437,10 @@ match sys.argv[1:]:
         leak({"flat": flat_job, "nested": nested_job}[shape])
     case ["locks"]:
         locks()
+    case ["watch-leak", host]:
+        leak_watches(host)
+    case ["cache", host, subtree]:
+        Cache(host, subtree.encode()).run()
     case ["rewrite", amount]:
         rewrite(int(amount))
     case ["ballast", amount]:

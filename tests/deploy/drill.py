@@ -16,7 +16,7 @@ from page import DEPLOY, blocks, confirmed, follow, tool
 
 MIB = 1 << 20
 THROTTLED = -127
-# The leak counts as contained after so many rejections in a row, which come from all servers.
+# The leak counts as contained after so many rejections in a row. Those of a znode leak come from all servers.
 REJECTIONS = 24
 APP_ZNODES = 1000
 # Seconds. A busy machine takes many minutes to create or delete ten million znodes.
@@ -140,13 +140,13 @@ class Drill:
         server.host.run("".join(blocks("operations", "Change a setting")), OPERATOR)
         wait_until(f"the new limit of {name}", lambda: self.metrics(name).get("memory_limit") == str(limit))
 
-    def wait_for_containment(self, error: int = THROTTLED) -> None:
+    def wait_for_containment(self, error: int = THROTTLED, application: str = "leak") -> None:
         """Waits until the leak has taken all that it can get, or a server is killed."""
-        rejections, kills = self.counters("leak")["rejections"], self.oom_kills()
+        rejections, kills = self.counters(application)["rejections"], self.oom_kills()
 
         def is_contained() -> bool:
             assert self.oom_kills() == kills, "the leak was not contained"
-            leak = self.counters("leak")
+            leak = self.counters(application)
             return leak["error"] == error and min(leak["rejections"] - rejections, leak["rejections_in_a_row"]) >= REJECTIONS
 
         wait_until(f"the leak to get error {error}", is_contained, seconds=WHOLE_TREE_TIMEOUT)
@@ -168,6 +168,15 @@ class Drill:
         """Waits until the application has finished a round of locks and an election on each server, or has counted harm."""
         before = self.counters("locks")
         wait_until("locks through all servers", lambda: all(now != before[name] for name, now in self.counters("locks").items()))
+
+    def wait_for_cache(self, counter: str, target: int) -> None:
+        """Waits until a counter of the cache has reached the target. The cache exits at the first harm."""
+
+        def is_reached() -> bool:
+            assert self.admin.succeeds("systemctl is-active cache"), self.admin.run("journalctl --unit cache --output cat --lines 20")
+            return self.counters("cache")[counter] >= target
+
+        wait_until(f"{target} {counter} of the cache", is_reached)
 
     def usage(self, name: str) -> str:
         metrics = self.metrics(name)

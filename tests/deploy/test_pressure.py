@@ -1,14 +1,14 @@
 """Runs the guides' commands on a used ensemble that a leak holds at its memory threshold.
 
 Each must work, or refuse beforehand with a remedy that works. `Drill.run` checks that none kills a server, fails a lock,
-gets a watch rejected, or leaves an election without a leader.
+gets a watch rejected, or leaves an election without a leader. A shorter test adds a leak of watches.
 """
 
 import re
 from pathlib import Path
 
 import pytest
-from drill import APP_ZNODES, FIND_MISTAKE, MIB, RESTORE_SUBTREE, Drill, Outcome, is_refused, last_zxid, succeeded
+from drill import APP_ZNODES, FIND_MISTAKE, MIB, RESTORE_SUBTREE, THROTTLED, Drill, Outcome, is_refused, last_zxid, succeeded
 from hosts import OPERATOR, SERVERS, Host, wait_until
 from page import blocks, confirmed
 
@@ -19,6 +19,10 @@ HISTORY_MIB = 16
 SEGMENT_MIB = 64
 # Per server. Each causes only a short peak, which the other application's watches must meet.
 LISTINGS = 8
+# The server of both the watch leak and the cache.
+WATCHED = "zk1"
+CACHE_ROUNDS = 5
+WATCH_WARNING = "memory is low: the clients with the most watches get no new ones"
 FIND_NAMESPACE, FIND_PARENT, SUMMARIZE, CAP, DELETE, ALL_ARE_SERVING = blocks("troubleshooting", "An application leaks znodes")
 
 
@@ -179,6 +183,45 @@ def undo_it_with_more_memory(drill: Drill) -> None:
     (undo,) = map(confirmed, blocks(BACKUP, "Undo a mistake"))
     succeeded(drill.outside(undo))
     check_app_is_complete(drill)
+
+
+def leak_watches(drill: Drill) -> None:
+    drill.start_application("watch-leak", WATCHED)
+    drill.wait_for_containment(application="watch-leak")
+
+
+def name_the_watch_leak(drill: Drill) -> None:
+    status = drill.outside("ringkeeper status")
+    assert status.returncode == IMPAIRED and WATCH_WARNING in status.stdout, status.stdout
+    log = drill.servers[WATCHED].host.run("journalctl --unit ringkeeper")
+    named = re.findall(r"rejecting new watches of the clients with the most.* session=(\w+)", log)
+    assert set(named) == {hex(drill.counters("watch-leak")["session"])}, named
+
+
+def use_the_cache(drill: Drill) -> None:
+    drill.wait_for_cache("rounds", drill.counters("cache")["rounds"] + CACHE_ROUNDS)
+
+
+def reconnect_the_cache(drill: Drill) -> None:
+    drill.admin.run("systemctl kill --signal SIGUSR1 cache")
+    drill.wait_for_cache("reconnects", 1)
+    use_the_cache(drill)
+
+
+def stop_the_watch_leak(drill: Drill) -> None:
+    assert drill.counters("watch-leak")["error"] == THROTTLED
+    drill.admin.run("systemctl is-active watch-leak; systemctl stop watch-leak")
+    wait_until("the end of the warning", lambda: WATCH_WARNING not in reported(drill.outside("ringkeeper status")))
+
+
+@pytest.mark.parametrize("leaks_znodes", [False, True], ids=["alone", "with-znodes"])
+def test_a_watch_leak_stops_only_its_owner(v1_parent: Path | None, cluster: dict[str, Host], leaks_znodes: bool) -> None:
+    drill = Drill(cluster, v1_parent, 256 * MIB)
+    drill.start_application("cache", WATCHED, "/app/config")
+    if leaks_znodes:
+        drill.start_application("leak", "flat")
+        drill.run(fill)
+    drill.run(leak_watches, use_the_cache, reconnect_the_cache, name_the_watch_leak, stop_the_watch_leak)
 
 
 @pytest.mark.parametrize("shape", ["flat", "nested"])
