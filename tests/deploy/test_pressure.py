@@ -208,6 +208,11 @@ def reconnect_the_cache(drill: Drill) -> None:
     use_the_cache(drill)
 
 
+def add_other_data(drill: Drill) -> None:
+    """More than a namespace's allowance under memory pressure, which watches alone must not cause."""
+    drill.application("fill /other 20000")
+
+
 def stop_the_watch_leak(drill: Drill) -> None:
     assert drill.counters("watch-leak")["error"] == THROTTLED
     drill.admin.run("systemctl is-active watch-leak; systemctl stop watch-leak")
@@ -221,7 +226,8 @@ def test_a_watch_leak_stops_only_its_owner(v1_parent: Path | None, cluster: dict
     if leaks_znodes:
         drill.start_application("leak", "flat")
         drill.run(fill)
-    drill.run(leak_watches, use_the_cache, reconnect_the_cache, name_the_watch_leak, stop_the_watch_leak)
+    growth = [] if leaks_znodes else [add_other_data]
+    drill.run(leak_watches, use_the_cache, reconnect_the_cache, name_the_watch_leak, *growth, stop_the_watch_leak)
 
 
 @pytest.mark.parametrize("shape", ["flat", "nested"])
