@@ -39,6 +39,8 @@ pub struct WriteWindow {
     minimum: Work,
     /// The size by recent throughput; `None` while the load is too low to say anything about the capacity.
     measured: Option<Work>,
+    /// The period for which that size was measured. The size shrinks with it.
+    measured_period: Duration,
     /// Latency of a write that does not queue.
     base_latency: Duration,
     /// Start of the current measurement, the writes completed since then, their lowest and highest latency, and the
@@ -168,7 +170,8 @@ impl WriteWindow {
     fn measure(&mut self, now: Instant, others_may_queue: bool) {
         self.light_write_at.take_if(|at| now.since(*at) > LIGHT_MEMORY);
         let (elapsed, is_underused) = (now.since(self.measuring_since), self.peak < self.minimum);
-        if elapsed < self.period() || self.completed == 0 && !is_underused {
+        // A queue completes in batches, so a measurement that is shorter than its latency would overrate the throughput.
+        if elapsed < self.period().max(self.slowest) || self.completed == 0 && !is_underused {
             return;
         }
         let is_unloaded = !self.may_queue() && !others_may_queue || self.phase == CYCLE - 1;
@@ -187,6 +190,7 @@ impl WriteWindow {
             (self.measured, self.phase) = (None, 0);
         } else if !self.is_probing() && !follows_probe {
             self.measured = Some(if had_queue { by_throughput } else { by_throughput.max(self.size()) });
+            self.measured_period = self.period();
         }
         (self.measuring_since, self.peak, self.phase) = (now, self.in_flight, (self.phase + 1) % CYCLE);
         self.probes += u64::from(self.phase == CYCLE - 2);
@@ -199,7 +203,10 @@ impl WriteWindow {
     fn size(&self) -> Work {
         match self.measured {
             _ if self.is_probing() => self.minimum,
-            Some(measured) => measured.max(self.minimum),
+            Some(measured) => {
+                let share = self.period().div_duration_f64(self.measured_period).min(1.0);
+                ((measured as f64 * share) as Work).max(self.minimum)
+            }
             // An iteration takes about a millisecond.
             None => self.minimum.saturating_mul(self.period().as_millis().min(INITIAL_MAX) as Work),
         }
@@ -270,6 +277,25 @@ mod tests {
                 assert!(latency_ms <= 2 * base_ms + 25, "{count} windows: {latency_ms} ms instead of {base_ms}");
             }
         }
+    }
+
+    #[test]
+    fn batches_that_complete_together_do_not_keep_a_long_queue() {
+        let (mut window, share) = (WriteWindow::new(work::ITERATION), Share::default());
+        let weight = window.submitted(32 << 20, 0);
+        for tick in 1..=20 {
+            window.answered(weight / 20, Some(Duration::from_millis(400)));
+            window.tick(Instant(tick * 20_000_000), &share);
+            assert_eq!(window.measured.is_some(), tick == 20);
+        }
+    }
+
+    #[test]
+    fn the_size_shrinks_at_once_with_the_latency_without_load() {
+        let mut window = WriteWindow { base_latency: Duration::from_millis(80), ..WriteWindow::new(1) };
+        (window.measured, window.measured_period) = (Some(7_000), window.period());
+        window.answered(0, Some(Duration::from_millis(10)));
+        assert!((1_399..=1_400).contains(&window.size()), "{}", window.size());
     }
 
     #[test]
