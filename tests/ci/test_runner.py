@@ -35,7 +35,8 @@ def parse_results(output: str) -> dict[str, str]:
 def run(command: str, **variables: str) -> tuple[int, dict[str, str]]:
     done = subprocess.run(command.split(), env=os.environ | variables, capture_output=True, text=True, timeout=TIMEOUT, check=False)
     results = parse_results(done.stdout)
-    assert all(done.stdout.count(f"output of {step},") == 1 for step, result in results.items() if "not run" not in result)
+    logs = done.stdout.partition("\n== results\n")[0]
+    assert all(logs.count(f"output of {step},") == 1 for step, result in results.items() if "not run" not in result)
     return done.returncode, results
 
 
@@ -71,6 +72,33 @@ def test_a_command_that_exits_with_77_is_no_skip() -> None:
 def test_a_failed_build_stops_only_the_steps_that_need_it() -> None:
     status, results = run(".ci/test releases kazoo", FAILS="last-release")
     assert (status, results["releases"], results["kazoo"]) == (1, "not run: needs last-release", "passed")
+
+
+def excerpts_of_failure(steps: str, log: bytes) -> dict[str, list[str]]:
+    """Lets every step that starts print this log and fail."""
+    Path("log").write_bytes(log)
+    Path(".ci/step").write_text("#!/bin/sh\ncat log\nexit 1\n")
+    output = subprocess.run([".ci/test", *steps.split()], capture_output=True, timeout=TIMEOUT, check=False).stdout
+    _, *excerpts = output.partition(b"\n== results\n")[2].decode().split("\n== excerpt of ")
+    return {name: lines for name, *lines in map(str.splitlines, excerpts)}
+
+
+def test_the_output_ends_with_the_last_lines_of_each_failed_step() -> None:
+    numbers = [str(number) for number in range(50)]
+    expected = [*numbers[-18:], "\N{REPLACEMENT CHARACTER}", "x" * 250]
+    log = "\n\n".join(numbers).encode() + b"\n\xff\n" + b"x" * 300
+    assert excerpts_of_failure("format purity", log) == {"format.log": expected, "purity.log": expected}
+
+
+def test_the_excerpt_of_a_rust_test_has_its_first_panics() -> None:
+    panic = ["thread 'a' panicked at a.rs:1:1:", "assertion failed", "  left: 1"]
+    log = "\n".join(["running", *panic, " right: 2", ""]).encode()
+    assert excerpts_of_failure("costs", log + panic[0].encode()) == {"costs.log": [*panic, panic[0]]}
+    assert excerpts_of_failure("costs", log * 10) == {"costs.log": (panic * 10)[:20]}
+
+
+def test_a_step_that_did_not_run_has_no_excerpt() -> None:
+    assert excerpts_of_failure("kazoo", b"") == {"setup.log": [], "programs.log": []}
 
 
 def test_a_skipped_step_is_no_failure() -> None:
