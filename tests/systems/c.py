@@ -14,7 +14,9 @@ SETTINGS = "connection string"
 
 def run(directory: pathlib.Path, version: str) -> str:
     # Out of Debian's packages, so that nothing need be installed.
-    unpack = "apt-get download libzookeeper-mt2 libzookeeper-mt-dev && for each in *.deb; do dpkg -x $each .; done"
+    download = "apt-get download libzookeeper-mt2 libzookeeper-mt-dev"
+    # A new machine has no package lists, or outdated ones.
+    unpack = f"{{ {download} || {{ apt-get update -qq && {download}; }}; }} && for each in *.deb; do dpkg -x $each .; done"
     root = fetched(f"libzookeeper-{version}", "sh", "-c", unpack)
     [library] = root.glob("usr/lib/*/libzookeeper_mt.so")
     client = directory / "client"

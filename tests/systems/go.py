@@ -5,6 +5,7 @@ import shutil
 import subprocess
 
 import clients
+from system import download
 
 NAME = "go-zookeeper"
 VERSIONS = ["1.0.4"]
@@ -15,6 +16,6 @@ SETTINGS = "connection string"
 def run(directory: pathlib.Path, version: str) -> str:
     sources = directory / "go"
     shutil.copytree(clients.PROGRAMS / "go", sources)
-    for command in [["get", f"github.com/go-zookeeper/zk@v{version}"], ["build", "-o", f"{directory}/client", "."]]:
-        subprocess.run(["go", *command], cwd=sources, check=True)
+    download(sources, "go", "get", f"github.com/go-zookeeper/zk@v{version}")
+    subprocess.run(["go", "build", "-buildvcs=false", "-o", directory / "client", "."], cwd=sources, check=True)
     return clients.drive(directory, directory / "client")

@@ -7,7 +7,7 @@ import textwrap
 from pathlib import Path
 
 from clients import PROGRAMS
-from system import REPOSITORY, Java, Program, class_path
+from system import REPOSITORY, Java, Program, class_path, download
 
 GUIDE = REPOSITORY / "docs/guides/configure-your-clients.md"
 EXAMPLES = {"curator": "SafeLocks.java", "kazoo": "safe_locks.py", "go": "safe_locks.go"}
@@ -76,6 +76,7 @@ def start_workers(directory: Path, library: str, omitted: str | None, curator_ve
         return Program(output, REPOSITORY / ".venv/bin/python", shutil.copy(PROGRAMS / "locks/workers.py", directory), *arguments)
     for source in ("locks/workers.go", "go/go.mod", "go/go.sum"):
         shutil.copy(PROGRAMS / source, directory)
+    download(directory, "go", "mod", "download")
     for command in (["vet"], ["build", "-buildvcs=false", "-o", "workers"]):
         subprocess.run(["go", *command, "."], cwd=directory, check=True)
     return Program(output, directory / "workers", *arguments)

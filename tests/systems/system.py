@@ -10,7 +10,7 @@ import sys
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "harness/python"))
-from downloads import class_path, fetched  # noqa: F401
+from downloads import class_path, download, fetched  # noqa: F401
 from executors import assert_client_executors_served  # noqa: F401
 from secured import Secured, inline_command  # noqa: F401
 from servers import (  # noqa: F401

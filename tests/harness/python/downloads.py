@@ -3,9 +3,13 @@
 import hashlib
 import pathlib
 import subprocess
+import sys
+import time
 
 from servers import REPOSITORY
 
+# The pauses between the attempts of a download. A registry can fail for a moment, and each CI run begins with empty caches.
+RETRY_SECONDS = [3, 15]
 FIELDS = ["groupId", "artifactId", "version", "classifier"]
 POM = """<project xmlns="http://maven.apache.org/POM/4.0.0"><modelVersion>4.0.0</modelVersion>
 <groupId>ringkeeper</groupId><artifactId>systems</artifactId><version>1</version><dependencies>{}</dependencies></project>
@@ -23,7 +27,8 @@ def class_path(*artifacts: str) -> str:
     place = REPOSITORY / "target/systems" / hashlib.sha256(pom.encode()).hexdigest()[:16]
     place.mkdir(parents=True, exist_ok=True)
     (place / "pom.xml").write_text(pom)
-    return f"{fetched(place.name, 'mvn', '-q', '-B', 'dependency:copy-dependencies', '-DoutputDirectory=jars')}/jars/*"
+    # Without -U, Maven remembers for a day that an artifact was not found.
+    return f"{fetched(place.name, 'mvn', '-q', '-B', '-U', 'dependency:copy-dependencies', '-DoutputDirectory=jars')}/jars/*"
 
 
 def fetched(name: str, *command: str) -> pathlib.Path:
@@ -31,8 +36,19 @@ def fetched(name: str, *command: str) -> pathlib.Path:
     place = REPOSITORY / "target/systems" / name
     if not (place / "complete").exists():
         place.mkdir(parents=True, exist_ok=True)
-        done = subprocess.run(command, cwd=place, check=False, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
-        if done.returncode != 0:
-            raise RuntimeError(f"{' '.join(command)} failed:\n{done.stdout}")
+        download(place, *command)
         (place / "complete").touch()
     return place
+
+
+def download(directory: pathlib.Path, *command: str) -> None:
+    """Runs a command that downloads something, and repeats it if it fails."""
+    for pause in [*RETRY_SECONDS, None]:
+        done = subprocess.run(command, cwd=directory, check=False, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+        if done.returncode == 0:
+            return
+        failure = f"{' '.join(command)} failed: {done.stdout.strip()}"
+        if pause is None:
+            raise RuntimeError(failure)
+        print(f"{failure}\nretrying in {pause} s", file=sys.stderr)
+        time.sleep(pause)
