@@ -32,6 +32,8 @@ from servers import (  # noqa: F401
 )
 
 LOGGING = pathlib.Path(__file__).resolve().parent / "log4j.properties"
+# The line in which a test program, Go, Java or Node.js reports a fatal error.
+CAUSE = r'(?m)^(?:FAILED |panic: |Exception in thread "main" |Exception: |\w*Error\b).*'
 
 
 def compiled(directory, folder, jars):
@@ -87,7 +89,7 @@ class Program:
             if len(self.matches(pattern)) >= times:
                 return True
             if has_exited:
-                raise RuntimeError(f"{self.output.name} exited unexpectedly:\n{self.output.read_text(errors='replace')[-4000:]}")
+                raise self.error("exited unexpectedly")
             return False
 
         wait_until(f"{pattern!r} in {self.output.name}", found)
@@ -96,7 +98,14 @@ class Program:
         """Waits until it ends by itself, or because its input does."""
         self.process.stdin.close()
         if self.process.wait(5 * TIMEOUT) != 0:
-            raise RuntimeError(f"{self.output.name} failed:\n{self.output.read_text(errors='replace')[-4000:]}")
+            raise self.error("failed")
+
+    def error(self, what: str) -> RuntimeError:
+        """The message's first line has the likely cause, because a summary shows only that line."""
+        text = self.output.read_text(errors="replace")
+        causes = re.findall(CAUSE, text)[:1] or text.strip().splitlines()[-1:]
+        name = f"{self.output.parent.name}/{self.output.name}"
+        return RuntimeError(f"{name} {what} (status {self.process.returncode}): {''.join(causes)}\n{text[-4000:]}")
 
     def stop(self):
         self.process.terminate()
