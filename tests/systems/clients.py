@@ -52,8 +52,9 @@ def drive(directory: pathlib.Path, *command: object, cannot: tuple[str, ...] = (
     # Whoever is silent for longer than its session lasts hears of it, and does not keep the others from the lock.
     silent = worker("dora", SHORT)
     silent.wait_for(r"(?m)^counted \d+$")
-    [session] = silent.matches(r"(?m)^session (\w+)$")
-    assert session in ensemble.leader().query("dump"), "the session is missing from the output of dump"
+    # It repeats the line if a slow server has made it reconnect.
+    [session] = set(silent.matches(r"(?m)^session (\w+)$"))
+    assert session in dump(ensemble), "the session is missing from the output of dump"
     silent.process.send_signal(signal.SIGSTOP)
     os.waitpid(silent.process.pid, os.WUNTRACED)
     before = log.read_text().splitlines()
@@ -61,7 +62,7 @@ def drive(directory: pathlib.Path, *command: object, cannot: tuple[str, ...] = (
     if before[-1] == "enter dora":
         before.append("leave dora")
     progress()
-    wait_until("the paused client's session to expire", lambda: session not in ensemble.leader().query("dump"))
+    wait_until("the paused client's session to expire", lambda: session not in dump(ensemble))
     silent.process.send_signal(signal.SIGCONT)
     silent.wait_for("(?m)^expired$")
     silent.finish()
@@ -77,6 +78,11 @@ def drive(directory: pathlib.Path, *command: object, cannot: tuple[str, ...] = (
     # The silent one may have added one without hearing of it.
     assert stored - len(counted) in (0, 1), f"{len(counted)} counted, {stored} stored"
     return f"{len(lines) // 2:,} lock acquisitions, never two holders at once"
+
+
+def dump(ensemble: Ensemble) -> str:
+    """Returns the leader's sessions. A query that has timed out is empty, which must not pass for a list without sessions."""
+    return wait_until("a response to dump", lambda: ensemble.leader().query("dump"))
 
 
 def assert_mutual_exclusion(lines: list[str]) -> None:

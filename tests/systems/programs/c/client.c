@@ -319,7 +319,8 @@ static void work(const char *hosts, const char *name, int timeout, const char *l
     struct session session = {.speaks = 1};
     struct worker worker = {connected(hosts, timeout, &session), name, open(log, O_APPEND | O_CREAT | O_WRONLY, 0644)};
     for (const char **path = (const char *[]){"/work", "/work/lock", "/work/count", NULL}; *path; path++) {
-        int status = create(worker.client, *path, ZOO_PERSISTENT, NULL);
+        int status;
+        AGAIN(status, create(worker.client, *path, ZOO_PERSISTENT, NULL));
         if (status != ZNODEEXISTS)
             OK(status);
     }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"net"
 	"os"
 	"sort"
 	"strconv"
@@ -150,7 +151,9 @@ type worker struct {
 }
 
 func lost(err error) bool {
-	return errors.Is(err, zk.ErrConnectionClosed) || errors.Is(err, zk.ErrNoServer)
+	// If a write is the first to notice the loss, the library returns the socket's own error.
+	_, isOfSocket := errors.AsType[*net.OpError](err)
+	return isOfSocket || errors.Is(err, zk.ErrConnectionClosed) || errors.Is(err, zk.ErrNoServer)
 }
 
 // again repeats what was not answered because the connection was lost.
@@ -265,7 +268,11 @@ func work(hosts, name string, timeout time.Duration, path string) {
 		finish.Store(true)
 	}()
 	for _, node := range []string{"/work", "/work/lock", "/work/count"} {
-		if _, err := conn.Create(node, []byte("0"), zk.FlagPersistent, open); !errors.Is(err, zk.ErrNodeExists) {
+		err := again(func() error {
+			_, err := conn.Create(node, []byte("0"), zk.FlagPersistent, open)
+			return err
+		})
+		if !errors.Is(err, zk.ErrNodeExists) {
 			check(err)
 		}
 	}

@@ -24,7 +24,7 @@ class Worker:
         self.client.start(timeout=120)
         if "watcher" in options:
             # Every handover triggers it. It blocks the thread that runs all watchers until it has a connection.
-            self.client.ensure_path(path)
+            self.client.retry(self.client.ensure_path, path)
             self.client.ChildrenWatch(path, lambda _: self.client.retry(self.client.get, path))
 
     def run(self) -> None:

@@ -47,7 +47,8 @@ async function connect(hosts, sessionTimeout) {
 
 /** The library has no `sync`: what another client has written is waited for, by its name, which can be read without permission. */
 async function there(client, name) {
-  while (!(await request(client, 'getChildren', '/node'))[0].includes(name)) {
+  // A server that lags may not have the parent either.
+  while (!(await request(client, 'exists', '/node')) || !(await request(client, 'getChildren', '/node'))[0].includes(name)) {
     await sleep(10);
   }
 }
@@ -204,7 +205,7 @@ async function work(hosts, name, timeout, log) {
   });
   process.stdin.resume();
   for (const path of ['/work', '/work/lock', '/work/count']) {
-    await unless(Exception.NODE_EXISTS, request(client, 'create', path, Buffer.from('0')));
+    await unless(Exception.NODE_EXISTS, again(client, 'create', path, Buffer.from('0')));
   }
   while (!finish) {
     await lock(client, name);
