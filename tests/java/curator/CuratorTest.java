@@ -5,6 +5,8 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.TreeMap;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
@@ -25,9 +27,9 @@ import org.apache.curator.retry.RetryForever;
 import org.apache.curator.utils.ZKPaths;
 
 /**
- * Curator's recipes on several clients at once, while somebody does things to the servers. Says "running" when all have begun, goes
- * on until a line comes on standard input, then prints one line per recipe, "ok NAME: HOW OFTEN" or "FAILED NAME: WHY", and ends with
- * status 0 only if every recipe has kept its promise.
+ * Curator's recipes on several clients at once, while somebody does things to the servers. Says "running" when each has done something,
+ * goes on until a line comes on standard input, then prints one line per recipe, "ok NAME: HOW OFTEN" or "FAILED NAME: WHY", and ends
+ * with status 0 only if every recipe has kept its promise.
  */
 public final class CuratorTest {
     private static final int CLIENTS = 3;
@@ -41,6 +43,11 @@ public final class CuratorTest {
         /** Again and again; whether something was done. */
         boolean step(int client) throws Exception;
 
+        /** Whether these steps, as counted, have exercised all of the recipe. */
+        default boolean hasWorked(int steps) {
+            return steps > 0;
+        }
+
         /** When nobody takes a step any more. */
         void verify() throws Exception;
     }
@@ -48,7 +55,7 @@ public final class CuratorTest {
     private final List<CuratorFramework> clients = new ArrayList<>();
     private final Map<String, Recipe> recipes = new TreeMap<>();
     private final Map<String, AtomicInteger> steps = new TreeMap<>();
-    private final Map<String, String> failures = new TreeMap<>();
+    private final Map<String, String> failures = new ConcurrentHashMap<>();
     private volatile boolean finish;
 
     private CuratorTest(String hosts) throws Exception {
@@ -291,7 +298,6 @@ public final class CuratorTest {
 
         @Override
         public void verify() throws Exception {
-            clients.get(0).sync().forPath("/cache");
             Map<String, Long> stored = stored();
             check(!stored.isEmpty(), "nothing is stored");
             for (CuratorCache cache : caches) {
@@ -358,10 +364,14 @@ public final class CuratorTest {
         }
 
         @Override
+        public boolean hasWorked(int steps) {
+            return taken.get() > 0;
+        }
+
+        @Override
         public void verify() throws Exception {
             long left = clients.get(0).getChildren().forPath("/queue").size();
             String counts = "put " + put + ", taken " + taken + ", left " + left;
-            check(taken.get() > 0, counts);
             // A request whose answer is lost is repeated: an item may be there twice, or be taken and handed to nobody.
             check(Math.abs(put.get() - taken.get() - left) <= 3 * CLIENTS, counts);
         }
@@ -387,7 +397,6 @@ public final class CuratorTest {
 
         @Override
         public void verify() throws Exception {
-            clients.get(1).sync().forPath("/transaction");
             long a = number(clients.get(1).getData().forPath("/transaction/a"));
             long b = number(clients.get(1).getData().forPath("/transaction/b"));
             check(a == b && a > 0, "a is " + a + ", b is " + b);
@@ -401,12 +410,31 @@ public final class CuratorTest {
                     steps.get(name).incrementAndGet();
                 }
             } catch (Throwable failure) {
-                synchronized (failures) {
-                    failures.putIfAbsent(name, "client " + client + ": " + failure);
-                }
+                failures.putIfAbsent(name, "client " + client + ": " + failure);
                 return;
             }
         }
+    }
+
+    /** Waits until every recipe has worked or failed. A busy machine can need longer for that than the faults take. */
+    private void awaitWork() throws InterruptedException {
+        long deadline = System.nanoTime() + TimeUnit.SECONDS.toNanos(60);
+        for (String name : recipes.keySet()) {
+            while (!recipes.get(name).hasWorked(steps.get(name).get()) && !failures.containsKey(name)) {
+                if (System.nanoTime() - deadline > 0) {
+                    failures.putIfAbsent(name, "nothing was done");
+                }
+                Thread.sleep(10);
+            }
+        }
+    }
+
+    /** A client's server may lag behind the writes of the others. Curator's sync() returns at once, so this waits for its result. */
+    private static void catchUp(CuratorFramework client) throws Exception {
+        CompletableFuture<Integer> result = new CompletableFuture<>();
+        client.sync().inBackground((ignored, event) -> result.complete(event.getResultCode())).forPath("/");
+        int code = result.get(60, TimeUnit.SECONDS);
+        check(code == 0, "sync failed with error " + code);
     }
 
     private boolean run() throws Exception {
@@ -425,6 +453,7 @@ public final class CuratorTest {
             }
         }
         BufferedReader words = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
+        awaitWork();
         System.out.println("running");
         words.readLine();
         finish = true;
@@ -435,10 +464,12 @@ public final class CuratorTest {
                 failures.putIfAbsent(recipe, "client " + thread.getName() + " does not end");
             }
         }
+        for (CuratorFramework client : clients) {
+            catchUp(client);
+        }
         for (Map.Entry<String, Recipe> each : recipes.entrySet()) {
             try {
                 each.getValue().verify();
-                check(steps.get(each.getKey()).get() > 0, "nothing was done");
             } catch (Throwable failure) {
                 failures.putIfAbsent(each.getKey(), failure.toString());
             }
