@@ -22,6 +22,8 @@ use std::time::Duration;
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 /// Bytes of a file that even a slow server verifies in a millisecond. One that takes longer has a hung disk.
 const MIN_VERIFIED_BYTES_PER_MS: u64 = 2_000;
+/// Below this memory limit, the buffers of the load and of the verification may not both fit with a full tree.
+const MIN_EARLY_LOAD_LIMIT: u64 = 256 << 20;
 
 /// A leader's snapshot that is being received or loaded.
 pub(crate) struct Install {
@@ -186,6 +188,7 @@ impl ReplicaIo {
         if std::mem::take(&mut install.may_load_early)
             && let Some(total) = install.total_bytes
             && let Some(log) = &self.log
+            && log.snapshot_config().memory_limit >= MIN_EARLY_LOAD_LIMIT
         {
             install.early_load = Some(SnapshotLoad::from_chunks(log, install.head.zxid, total));
         }
