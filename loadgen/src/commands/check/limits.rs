@@ -196,15 +196,6 @@ fn notes(args: &CheckArgs, results: &CheckResults) -> Vec<String> {
     let rows = || results.screen.servers.iter();
     let notes = [
         (
-            rows().any(|row| {
-                row.commit_us.is_some()
-                    && row.fsync_us.is_none()
-                    && !row.is_not_durable()
-                    && (row.durability.is_some() || row.is_zookeeper())
-            }),
-            "For the fsync times, add mntr to the servers' 4lw.commands.whitelist.",
-        ),
-        (
             rows().any(|row| row.commit_us.is_some() && row.durability.is_none() && !row.is_zookeeper()),
             "A server does not report whether its writes are durable: add conf to its 4lw.commands.whitelist.",
         ),

@@ -17,13 +17,14 @@ use crate::results::measured::Measured;
 use crate::results::status::Status;
 use crate::servers::durability::{self, ALWAYS, NO_FSYNC};
 use crate::servers::four_letter::send_command;
+use crate::servers::metrics::Samples;
 use crate::servers::role::{Role, check_tls_accepted, query_role};
 use crate::units::exact;
 use anyhow::{Result, bail, ensure};
 use itertools::Itertools;
 use loadgen_driver::engine::{Clock, Failure, Stop};
 use loadgen_driver::keyspace::KeySpace;
-use ringkeeper_client::four_letter::Fields;
+use ringkeeper_client::four_letter::{Fields, is_not_allowed};
 use ringkeeper_protocol::text::Notice;
 use std::time::{Duration, SystemTime};
 
@@ -125,6 +126,11 @@ impl Runner<'_> {
         };
         if self.is_list_incomplete {
             let note = "These are not all servers of the ensemble: list all in --servers for a complete result.";
+            self.results.screen.notes.push(note.into());
+        }
+        if self.serving.iter().any(|server| is_not_allowed(&query_mntr(server))) {
+            let note = "For the fsync times, and for ZooKeeper's durability, add mntr to the servers' \
+                        4lw.commands.whitelist.";
             self.results.screen.notes.push(note.into());
         }
         Ok(())
@@ -277,9 +283,14 @@ impl Runner<'_> {
     }
 }
 
+/// Returns the response to `mntr`, which is empty if the query failed.
+fn query_mntr(server: &Server) -> String {
+    send_command(server.address, &server.security, "mntr").unwrap_or_default()
+}
+
 /// Returns the number of voters that follow a leader; `None` if it does not allow `mntr`.
 fn count_followers(leader: &Server) -> Option<usize> {
-    Fields::from_mntr(&send_command(leader.address, &leader.security, "mntr").ok()?).number("zk_synced_followers")
+    Samples::parse(&query_mntr(leader)).number("synced_followers").map(|count| count as usize)
 }
 
 /// A server's fsyncs since its start.
@@ -291,7 +302,7 @@ struct Fsyncs {
 
 /// Returns `None` if the server does not allow `mntr`, or does not report its fsyncs there.
 fn fsync_totals(server: &Server) -> Option<Fsyncs> {
-    let mntr = send_command(server.address, &server.security, "mntr").ok()?;
-    let fields = Fields::from_mntr(&mntr);
-    Some(Fsyncs { count: fields.number("zk_cnt_fsynctime")?, millis: fields.number("zk_sum_fsynctime")? })
+    let mntr = query_mntr(server);
+    let samples = Samples::parse(&mntr);
+    Some(Fsyncs { count: samples.count("fsynctime")?, millis: samples.sum("fsynctime")? })
 }

@@ -3,8 +3,8 @@
 
 use crate::arguments::server_list::Server;
 use crate::servers::four_letter::send_command;
+use crate::servers::metrics::Samples;
 use loadgen_driver::engine::Nanos;
-use ringkeeper_client::four_letter::Fields;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Tolerance for clocks that differ slightly, in microseconds: a leader change that was noticed at most this long
@@ -80,18 +80,18 @@ pub fn query_all(servers: &[Server]) -> Vec<ElectionMetrics> {
 impl ElectionMetrics {
     /// Reads the reply to `mntr`, which was requested at `sent_us` and received at `received_us` by our clock.
     fn parse(mntr: &str, sent_us: f64, received_us: f64) -> ElectionMetrics {
-        let fields = Fields::from_mntr(mntr);
-        let number = |name: &str| fields.number::<f64>(name);
+        let samples = Samples::parse(mntr);
+        let number = |name: &str| samples.number(name);
         let millis = |name: &str| number(name).map(|us| us / 1e3);
-        let offset_us = number("zk_clock_us").map_or(0.0, |remote_us| clock_offset_us(remote_us, sent_us, received_us));
+        let offset_us = number("clock_us").map_or(0.0, |remote_us| clock_offset_us(remote_us, sent_us, received_us));
         ElectionMetrics {
-            is_leader: fields.mode() == Some("leader"),
-            election_count: number("zk_cnt_election_time"),
-            election_total_ms: number("zk_sum_election_time"),
-            detected_unix_us: number("zk_leader_change_noticed_us").map(|us| us - offset_us),
-            elect_ms: millis("zk_leader_change_elect_us"),
-            synchronise_ms: millis("zk_leader_change_synchronise_us"),
-            first_commit_ms: millis("zk_leader_change_first_commit_us"),
+            is_leader: samples.text("server_state") == Some("leader"),
+            election_count: samples.count("election_time"),
+            election_total_ms: samples.sum("election_time"),
+            detected_unix_us: number("leader_change_noticed_us").map(|us| us - offset_us),
+            elect_ms: millis("leader_change_elect_us"),
+            synchronise_ms: millis("leader_change_synchronise_us"),
+            first_commit_ms: millis("leader_change_first_commit_us"),
         }
     }
 

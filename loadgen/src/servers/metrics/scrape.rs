@@ -1,7 +1,7 @@
-//! Parses one server's metrics.
+//! The metrics of one server that a measurement uses.
 
+use super::samples::Samples;
 use ringkeeper_protocol::text::PRODUCT;
-use std::collections::HashMap;
 use std::time::Instant;
 
 pub(super) const FSYNC_BUCKET: &str = "ringkeeper_log_sync_seconds_bucket";
@@ -23,34 +23,21 @@ pub struct Scrape {
 }
 
 impl Scrape {
-    /// Reads Prometheus' text format, or the output of `mntr`. Malformed lines are skipped. Of series that differ only
-    /// in their labels, the last one counts, except for the fsync buckets.
+    /// Reads Prometheus' text format, or the output of `mntr`.
     pub(super) fn parse(text: &str, taken_at: Instant) -> Scrape {
-        let mut values = HashMap::new();
-        let mut fsync_buckets = Vec::new();
-        for line in text.lines().filter(|line| !line.starts_with('#')) {
-            let Some((series, value)) = line.trim_end().rsplit_once([' ', '\t']) else { continue };
-            let Ok(value) = value.parse::<f64>() else { continue };
-            let (name, labels) = series.split_once('{').unwrap_or((series, ""));
-            if name == FSYNC_BUCKET {
-                let bound = labels.split_once("le=\"").and_then(|(_, rest)| rest.split('"').next()?.parse().ok());
-                fsync_buckets.extend(bound.map(|bound: f64| (bound, value)));
-            }
-            values.insert(name, value);
-        }
-        let first_exported = |names: &[&str]| names.iter().find_map(|name| values.get(name).copied());
+        let samples = Samples::parse(text);
         // A standalone ZooKeeper counts reads among the requests in a batch. Only a replicated one has proposals.
         let proposal_counters = ["proposal_count", "learner_proposal_received_count"];
-        let is_positive = |name: &str| first_exported(&[name, &format!("zk_{name}")]).is_some_and(|count| count > 0.0);
+        let is_positive = |name: &str| samples.number(name).is_some_and(|count| count > 0.0);
         Scrape {
             taken_at,
             counts_only_writes: text.contains(PRODUCT) || proposal_counters.into_iter().any(is_positive),
-            cpu_seconds: first_exported(&["process_cpu_seconds_total"]),
-            rss_bytes: first_exported(&["process_resident_memory_bytes", "zk_process_resident_memory_bytes"]),
-            threads: first_exported(&["process_threads", "jvm_threads_current"]),
-            fsyncs: first_exported(&["fsynctime_count", "zk_cnt_fsynctime"]),
-            transactions: first_exported(&["sync_processor_batch_size_sum", "zk_sum_sync_processor_batch_size"]),
-            fsync_buckets,
+            cpu_seconds: samples.number("process_cpu_seconds"),
+            rss_bytes: samples.number("process_resident_memory_bytes"),
+            threads: samples.number("process_threads").or_else(|| samples.number("jvm_threads_current")),
+            fsyncs: samples.count("fsynctime"),
+            transactions: samples.sum("sync_processor_batch_size"),
+            fsync_buckets: samples.buckets(FSYNC_BUCKET),
         }
     }
 }
