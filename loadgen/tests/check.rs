@@ -175,6 +175,19 @@ fn a_single_server_passes_and_a_weaker_durability_is_a_note() {
 }
 
 #[test]
+fn a_zookeeper_that_rejects_mntr_is_not_called_durable() {
+    if !Target::ZooKeeper.is_available("a check of ZooKeeper") {
+        return;
+    }
+    let mut server = Server::prepare(Target::ZooKeeper, &[]);
+    server.configure(&[("forceSync", "no"), ("4lw.commands.whitelist", "srvr,ruok")]);
+    server.restart();
+    let ran = loadgen(&format!("check -s {} {ANY_LOAD} {ANY_COMMIT}", server.addr())).expect(0);
+    assert!(ran.result()["servers"][0]["durability"].is_null(), "{}", ran.stdout);
+    assert!(ran.stdout.contains("add mntr") && ran.stdout.ends_with("of writes is unknown.\n"), "{}", ran.stdout);
+}
+
+#[test]
 fn a_run_against_a_server_that_is_not_durable_says_so_in_its_summary_and_its_report() {
     let Some(_) = ringkeeper() else { return };
     let server = Server::start(Target::Ringkeeper, &[("forceSync", "no")]);

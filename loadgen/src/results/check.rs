@@ -1,11 +1,11 @@
 //! What the screen of `check` shows. Its document stores this, so that a report shows the same.
 
 use super::metric::has_enough_samples;
-use crate::servers::durability::ALWAYS;
+use crate::servers::durability::{ALWAYS, OBSERVER};
+use crate::servers::version::ringkeeper_release;
 use crate::units::duration;
 use itertools::Itertools;
 use loadgen_driver::times::Percentiles;
-use ringkeeper_protocol::text::PRODUCT;
 use serde::{Deserialize, Serialize};
 
 pub const INTRODUCTION: &str = "Writes of 100 bytes. Commit latency is the time that a single client waits for a write. It \
@@ -30,6 +30,18 @@ pub struct Screen {
 }
 
 impl Screen {
+    pub fn voters(&self) -> impl Iterator<Item = &ServerRow> {
+        self.servers.iter().filter(|row| row.is_voter())
+    }
+
+    /// Returns a clause that qualifies good results, unless all voters are known to be durable.
+    pub fn durability_caveat(&self) -> Option<&'static str> {
+        if self.voters().any(ServerRow::is_not_durable) {
+            return Some("writes are not durable");
+        }
+        self.voters().any(|row| row.durability.is_none()).then_some("the durability of writes is unknown")
+    }
+
     /// Returns the advice for each line. Consecutive lines with the same advice have it only once, after the last.
     pub fn advice(&self) -> impl Iterator<Item = Option<&str>> {
         let all = self.lines.iter().map(|line| line.advice.as_deref());
@@ -60,11 +72,21 @@ pub struct ServerRow {
 
 impl ServerRow {
     pub fn is_zookeeper(&self) -> bool {
-        self.version.as_ref().is_some_and(|version| !version.contains(PRODUCT))
+        self.version.as_ref().is_some_and(|version| ringkeeper_release(version).is_none())
     }
 
+    /// A server whose role is unknown counts as a voter.
+    pub fn is_voter(&self) -> bool {
+        self.role.as_deref() != Some(OBSERVER)
+    }
+
+    /// Returns true if the server is known to acknowledge writes before their fsync.
     pub fn is_not_durable(&self) -> bool {
-        self.durability.as_ref().is_some_and(|mode| mode != ALWAYS)
+        self.is_voter() && self.durability.as_ref().is_some_and(|mode| mode != ALWAYS)
+    }
+
+    pub fn durability_name(&self) -> &str {
+        self.durability.as_deref().unwrap_or("unknown")
     }
 
     /// Returns the texts for [`SERVER_COLUMNS`].
@@ -74,7 +96,7 @@ impl ServerRow {
         let cells = [
             Some(self.server.clone()),
             self.problem.as_ref().map(|_| "down".into()).or(self.role.clone()),
-            self.durability.clone(),
+            Some(self.durability_name().to_owned()),
             time(self.commit_us.map(|commit| commit.p50)),
             time(self.commit_us.map(|commit| commit.p99).filter(|_| has_enough_samples("p99", self.writes as f64))),
             time(self.round_trip_us),
@@ -151,6 +173,23 @@ impl Line {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn unknown_durability_is_a_caveat_and_that_of_an_observer_is_not() {
+        let caveat = |role: &str, mode: Option<&str>| {
+            let row = |role: &str, mode: Option<&str>| ServerRow {
+                role: Some(role.into()),
+                durability: mode.map(str::to_owned),
+                ..ServerRow::default()
+            };
+            let servers = vec![row("leader", Some(ALWAYS)), row(role, mode)];
+            Screen { servers, ..Screen::default() }.durability_caveat()
+        };
+        assert_eq!(caveat("follower", Some(ALWAYS)), None);
+        assert_eq!(caveat("follower", Some("os")), Some("writes are not durable"));
+        assert_eq!(caveat("follower", None), Some("the durability of writes is unknown"));
+        assert_eq!([caveat(OBSERVER, Some("no fsync")), caveat(OBSERVER, None)], [None, None]);
+    }
 
     #[test]
     fn a_commit_waits_for_the_fsync_of_the_fastest_majority() {

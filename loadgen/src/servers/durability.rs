@@ -1,38 +1,51 @@
 //! Asks running servers whether they acknowledge writes before their fsync.
+//!
+//! A durability is [`ALWAYS`], the name of a weaker mode, or `None` if it is unknown.
 
 use super::four_letter::send_command;
+use super::version::ringkeeper_release;
 use itertools::Itertools;
 use loadgen_driver::security::Security;
 use ringkeeper_client::four_letter::Fields;
-use ringkeeper_protocol::text::{Notice, PRODUCT};
+use ringkeeper_protocol::text::{NotDurable, Notice};
 use std::net::SocketAddr;
 
 pub const ALWAYS: &str = "always";
 /// The mode of a ZooKeeper server that logged writes without an fsync.
 pub const NO_FSYNC: &str = "no fsync";
+/// The role of a server that acknowledges no writes, so that its durability does not matter.
+pub const OBSERVER: &str = "observer";
 /// The first version of Ringkeeper whose `srvr` has a note unless writes are durable.
 const FIRST_VERSION_WITH_NOTE: [u32; 2] = [0, 6];
 
 /// Returns `log.durability` of a server with this response to `srvr`; `None` if it does not tell, as ZooKeeper.
 pub fn query(server: SocketAddr, security: &Security, srvr: &str) -> Option<String> {
-    let (_, version) = Fields::from_srvr(srvr).version()?.split_once(&format!("-{PRODUCT}-"))?;
-    if version.split('.').map_while(|number| number.parse::<u32>().ok()).ge(FIRST_VERSION_WITH_NOTE) {
-        let mode = |notice| match notice {
-            Notice::Note(text) => text.strip_prefix("log.durability is ")?.split(',').next(),
-            _ => None,
-        };
-        return Some(Notice::all(srvr).find_map(mode).unwrap_or(ALWAYS).into());
-    }
-    Fields::from_envi(&send_command(server, security, "conf").ok()?).get("log.durability").map(str::to_owned)
+    let release = ringkeeper_release(Fields::from_srvr(srvr).version()?)?;
+    from_notes(release, srvr).map(str::to_owned).or_else(|| {
+        let conf = send_command(server, security, "conf").ok()?;
+        Fields::from_envi(&conf).get("log.durability").map(str::to_owned)
+    })
 }
 
-/// Queries the servers, and returns the [`warning`] for those that respond.
+/// Only the absence of all notes proves durability: one that is not recognised may be about it, in other words.
+fn from_notes<'s>(release: &str, srvr: &'s str) -> Option<&'s str> {
+    let text = |notice: Notice<'s>| if let Notice::Note(text) = notice { Some(text) } else { None };
+    let notes = Notice::all(srvr).filter_map(text).collect_vec();
+    let has_notes = release.split('.').map_while(|number| number.parse::<u32>().ok()).ge(FIRST_VERSION_WITH_NOTE);
+    let weak = notes.iter().copied().find_map(NotDurable::parse).map(|note| note.0);
+    weak.or((has_notes && notes.is_empty()).then_some(ALWAYS))
+}
+
+/// Queries the servers, and returns the [`warning`] for the voters that respond.
 pub fn query_warning(servers: &[SocketAddr], security: &Security) -> Option<String> {
-    let mode = |server: &SocketAddr| query(*server, security, &send_command(*server, security, "srvr").ok()?);
+    let mode = |server: &SocketAddr| {
+        let srvr = send_command(*server, security, "srvr").ok()?;
+        if Fields::from_srvr(&srvr).mode() == Some(OBSERVER) { None } else { query(*server, security, &srvr) }
+    };
     warning(servers.iter().unique().filter_map(|server| Some((server.to_string(), mode(server)?))))
 }
 
-/// Takes servers with their modes. Returns `None` if all are durable.
+/// Takes voters with their modes. Returns `None` if none is weak.
 pub fn warning(modes: impl Iterator<Item = (String, String)>) -> Option<String> {
     let weak = modes.filter(|(_, mode)| mode != ALWAYS).map(|(server, mode)| format!("{server} ({mode})")).join(", ");
     (!weak.is_empty()).then(|| {
@@ -41,4 +54,18 @@ pub fn warning(modes: impl Iterator<Item = (String, String)>) -> Option<String> 
              log.durability and forceSync from the configuration."
         )
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_server_is_durable_only_if_it_would_have_a_note_and_has_none() {
+        let weak = format!("Note: other\n{}\n", Notice::Note(&NotDurable("os").to_string()));
+        assert_eq!(from_notes("0.6.0", &weak), Some("os"));
+        assert_eq!(from_notes("0.6.0", "Mode: leader\n"), Some(ALWAYS));
+        assert_eq!(from_notes("0.5.0", "Mode: leader\n"), None);
+        assert_eq!(from_notes("0.10.0", "Note: writes are not fsynced\n"), None);
+    }
 }

@@ -19,3 +19,4 @@ pub mod rotation;
 pub mod settings;
 pub mod settings_check;
 pub mod variant;
+pub mod version;

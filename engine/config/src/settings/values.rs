@@ -9,6 +9,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use regex::{Regex, RegexBuilder};
 use ringkeeper_core::acl::DigestAlgorithm;
 use ringkeeper_core::sasl::names::NameRules;
+use ringkeeper_core::text::NotDurable;
 use ringkeeper_txnlog::config::Durability;
 use std::time::Duration;
 
@@ -35,7 +36,7 @@ pub fn durability_note(durability: Durability) -> Option<String> {
         Durability::Interval(period) => format!("interval:{}", period.as_millis()),
         Durability::Os => "os".to_owned(),
     };
-    Some(format!("log.durability is {mode}, so a power failure can lose acknowledged writes"))
+    Some(NotDurable(&mode).to_string())
 }
 
 /// Parses the value of `log.durability`.

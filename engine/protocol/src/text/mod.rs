@@ -20,7 +20,7 @@ pub use member_ids::MemberIds;
 pub use not_serving::{
     Cause, DIVERGENCE_ADVICE, LAGGING_PREFIX, LEAVE_FLAG, NEEDS_ALL_VOTERS, NO_QUORUM, NotServing, SLOW_DISK_PREFIX,
 };
-pub use notice::{AwaitingRestart, Notice};
+pub use notice::{AwaitingRestart, NotDurable, Notice};
 pub use risk::Risk;
 
 /// End of ZooKeeper's response while it serves no clients. ClickHouse Keeper begins that sentence differently.

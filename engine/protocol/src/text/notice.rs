@@ -68,3 +68,22 @@ impl fmt::Display for AwaitingRestart {
         write!(f, "{}{}", Self::PREFIX, super::escape_controls(&self.0.join(", ")))
     }
 }
+
+/// The text of a [`Notice::Note`] that names a `log.durability` other than `always`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct NotDurable<'a>(pub &'a str);
+
+impl<'a> NotDurable<'a> {
+    const PREFIX: &'static str = "log.durability is ";
+
+    /// Parses a note; `None` if it is another one.
+    pub fn parse(note: &'a str) -> Option<NotDurable<'a>> {
+        note.strip_prefix(Self::PREFIX)?.split(',').next().map(NotDurable)
+    }
+}
+
+impl fmt::Display for NotDurable<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}, so a power failure can lose acknowledged writes", Self::PREFIX, self.0)
+    }
+}

@@ -126,3 +126,10 @@ fn every_risk_is_recognised_in_its_warning() {
     assert!(!Risk::is_any_in("oraclePath=x has no effect: an oracle is for two voters, and there are 3"));
     assert!(Risk::is_any_in("skipACL=yes lets every client do everything"), "release 0.1.0");
 }
+
+#[test]
+fn the_durability_note_round_trips_with_the_text_of_release_0_6() {
+    let text = "log.durability is interval:10, so a power failure can lose acknowledged writes";
+    assert_eq!(NotDurable("interval:10").to_string(), text);
+    assert_eq!([text, "the disk is slow, so"].map(NotDurable::parse), [Some(NotDurable("interval:10")), None]);
+}

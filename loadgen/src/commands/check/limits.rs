@@ -37,9 +37,9 @@ pub fn evaluate(args: &CheckArgs, results: &mut CheckResults) -> Exit {
         exit => exit,
     };
     let total = lines.len();
-    let weak = results.screen.servers.iter().filter_map(|row| Some((row.server.clone(), row.durability.clone()?)));
-    results.screen.durability_warning = durability::warning(weak);
-    let caveat = if results.screen.durability_warning.is_some() { ", but writes are not durable" } else { "" };
+    let modes = results.screen.voters().filter_map(|row| Some((row.server.clone(), row.durability.clone()?)));
+    results.screen.durability_warning = durability::warning(modes);
+    let caveat = results.screen.durability_caveat().map_or_else(String::new, |caveat| format!(", but {caveat}"));
     results.screen.conclusion = match exit {
         Exit::Success => format!("PASS: all {total} checks passed{caveat}."),
         _ if failed > 0 => format!("FAIL: {failed} of {total} checks failed."),
@@ -104,7 +104,7 @@ fn commit_line(args: &CheckArgs, results: &CheckResults, row: &ServerRow) -> Lin
             format!(
                 "Most of it is the fsync of a quorum: look at the transaction log disk of {}, with `loadgen probe --dir \
                  DIR` there.",
-                results.screen.servers.iter().filter(is_slow).map(|other| &other.server).join(" and ")
+                results.screen.voters().filter(is_slow).map(|other| &other.server).join(" and ")
             )
         }
         _ if row.parts_us.is_some_and(|parts| parts.fsync.is_none()) => {
@@ -197,7 +197,7 @@ fn notes(args: &CheckArgs, results: &CheckResults) -> Vec<String> {
     let notes = [
         (
             rows().any(|row| row.commit_us.is_some() && row.durability.is_none() && !row.is_zookeeper()),
-            "A server does not report whether its writes are durable: add conf to its 4lw.commands.whitelist.",
+            "A server does not report whether its writes are durable: add srvr and conf to its 4lw.commands.whitelist.",
         ),
         (
             rows().any(|row| {

@@ -205,12 +205,14 @@ impl Runner<'_> {
         for ((row, other), before) in rows.zip(&self.serving).zip(before) {
             let growth = before.zip(fsync_totals(other)).filter(|_| latency.is_some());
             let growth = growth.map(|(before, after)| (after.count - before.count, after.millis - before.millis));
+            // The counters of a server that has restarted say nothing.
+            let growth = growth.filter(|(count, _)| *count >= 0.0);
             let fsync_us = growth.filter(|(count, _)| *count > 0.0).map(|(count, millis)| 1e3 * millis / count);
             // ZooKeeper does not report forceSync, but it counts its fsyncs.
             if other.address == server.address && row.is_zookeeper() {
                 row.durability = growth.map(|(count, _)| if count == 0.0 { NO_FSYNC } else { ALWAYS }.into());
             }
-            if row.role.as_deref() != Some("observer") {
+            if row.is_voter() {
                 let skips_fsync = row.is_not_durable() || row.is_zookeeper() && growth == Some((0.0, 0.0));
                 voters_fsync_us.push(if skips_fsync { Some(0.0) } else { fsync_us });
             }
