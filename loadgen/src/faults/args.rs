@@ -8,6 +8,9 @@ use clap::Args;
 use serde::Serialize;
 use std::time::Duration;
 
+const NO_EFFECT_HINT: &str =
+    "; if it takes effect late, raise --downtime; if it is not meant to interrupt the server, add --allow-no-effect";
+
 /// Flags that describe a fault.
 #[derive(Clone, Debug, Args, Serialize)]
 pub struct FaultArgs {
@@ -33,6 +36,11 @@ pub struct FaultArgs {
     /// failure.
     #[arg(long, requires = "fault_command")]
     pub allow_no_effect: bool,
+
+    /// End of the messages about a fault without an effect. A command that lacks the options in it clears it.
+    #[arg(skip = NO_EFFECT_HINT)]
+    #[serde(skip)]
+    pub no_effect_hint: &'static str,
     /// Server to inject the fault into.
     #[arg(long, value_enum, default_value_t = Target::Leader)]
     pub target: Target,

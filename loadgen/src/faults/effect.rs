@@ -14,9 +14,6 @@ use std::time::Duration;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Queries of each server in the search for a new leader. A busy server may miss the timeout of one.
 const QUERY_ATTEMPTS: usize = 3;
-/// End of the messages about a fault without an effect. `check` does not have these options.
-pub const OPTIONS_HINT: &str =
-    "; if it takes effect late, raise --downtime; if it is not meant to interrupt the server, add --allow-no-effect";
 
 /// A server's state, as `srvr` reports it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -51,14 +48,16 @@ pub struct StateBeforeFault {
     leader: usize,
     target: usize,
     states: Vec<ServerState>,
+    /// End of the messages about a fault without an effect.
+    hint: &'static str,
 }
 
 impl StateBeforeFault {
     /// Queries all servers. `leader` and `target` are indices into `servers`.
-    pub fn query(servers: &[Server], leader: usize, target: usize) -> StateBeforeFault {
+    pub fn query(servers: &[Server], leader: usize, target: usize, hint: &'static str) -> StateBeforeFault {
         let servers = servers.to_vec();
         let states = servers.iter().map(ServerState::query).collect();
-        StateBeforeFault { servers, leader, target, states }
+        StateBeforeFault { servers, leader, target, states, hint }
     }
 
     /// Fails unless another server leads now, or the epoch has risen. The former leader is skipped: it may be paused.
@@ -69,8 +68,9 @@ impl StateBeforeFault {
             return Ok(());
         }
         bail!(
-            "no failover happened: {} is still the leader, in the same epoch; check the fault command{OPTIONS_HINT}",
-            self.servers[self.leader]
+            "no failover happened: {} is still the leader, in the same epoch; check the fault command{}",
+            self.servers[self.leader],
+            self.hint
         )
     }
 
@@ -103,7 +103,7 @@ impl StateBeforeFault {
     /// Starts to watch the target for any effect.
     pub fn watch(self) -> EffectWatch {
         let (stop_sender, stop_receiver) = channel::<()>();
-        let target = self.servers[self.target].address;
+        let (target, hint) = (self.servers[self.target].address, self.hint);
         let thread = std::thread::spawn(move || {
             let mut leader_zxid = None;
             loop {
@@ -119,7 +119,7 @@ impl StateBeforeFault {
                 leader_zxid = ServerState::query(&self.servers[self.leader]).zxid;
             }
         });
-        EffectWatch { target, stop_sender, thread }
+        EffectWatch { target, hint, stop_sender, thread }
     }
 }
 
@@ -127,6 +127,7 @@ impl StateBeforeFault {
 #[derive(Debug)]
 pub struct EffectWatch {
     target: SocketAddr,
+    hint: &'static str,
     /// Dropping this makes the thread poll once more and exit.
     stop_sender: Sender<()>,
     /// Returns true if it saw an effect.
@@ -145,8 +146,9 @@ impl EffectWatch {
         }
         bail!(
             "the fault had no effect: {} kept serving and stayed in sync with the ensemble throughout; \
-             check the fault command{OPTIONS_HINT}",
-            self.target
+             check the fault command{}",
+            self.target,
+            self.hint
         )
     }
 }
@@ -161,7 +163,7 @@ mod tests {
 
     fn before() -> StateBeforeFault {
         let states = vec![state("leader", "200000005", 50), state("follower", "100000009", 50)];
-        StateBeforeFault { servers: Vec::new(), leader: 0, target: 1, states }
+        StateBeforeFault { servers: Vec::new(), leader: 0, target: 1, states, hint: "" }
     }
 
     #[test]

@@ -59,8 +59,11 @@ impl FaultInjector {
         let leader = await_leader(&self.servers, self.args.timeout, &self.stop)?;
         let target = self.args.target.choose(leader, self.servers.len(), &mut random);
         let fault = Fault::prepare(&self.args, &self.servers[target])?;
-        let watch =
-            self.args.needs_effect_watch().then(|| StateBeforeFault::query(&self.servers, leader, target).watch());
+        let hint = self.args.no_effect_hint;
+        let watch = self
+            .args
+            .needs_effect_watch()
+            .then(|| StateBeforeFault::query(&self.servers, leader, target, hint).watch());
         let at = self.clock.now();
         let injected = join(fault.inject()?).context("injecting the fault");
         let until = at + nanos(self.args.downtime);

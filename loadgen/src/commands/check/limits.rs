@@ -2,7 +2,7 @@
 
 use super::args::CheckArgs;
 use super::results::CheckResults;
-use crate::measurement::error_codes::format_errors;
+use crate::measurement::error_codes::{error_name, format_errors};
 use crate::results::check::{FSYNC, Line, ROUND_TRIP, ServerRow, Verdict};
 use crate::results::failover::{self, LOST_WRITE_ADVICE, downtime_limit_seconds};
 use crate::results::measured::Measured;
@@ -12,6 +12,7 @@ use crate::results::threshold::Threshold;
 use crate::servers::durability;
 use crate::units::{count, duration_ms, exact};
 use itertools::Itertools;
+use ringkeeper_protocol::error_code::ErrorCode;
 
 /// Above this many cores, loadgen's one thread may have limited the throughput.
 const BUSY_CORES: f64 = 0.9;
@@ -54,8 +55,15 @@ pub fn evaluate(args: &CheckArgs, results: &mut CheckResults) -> Exit {
 }
 
 /// Applies the user's thresholds for the metric that `default` names, or else `default`. Without a `measured` value,
-/// the line is skipped.
-fn line(args: &CheckArgs, results: &CheckResults, name: String, default: &str, measured: Option<String>) -> Line {
+/// the line is skipped. `shown` has the percentiles in that value.
+fn line(
+    args: &CheckArgs,
+    results: &CheckResults,
+    name: String,
+    default: &str,
+    measured: Option<String>,
+    shown: &[&str],
+) -> Line {
     let default = Threshold::parse::<CheckResults>(default).expect("the default names a metric of the check");
     let metric = default.metric_name();
     let given = args.limits.fail_if.iter().filter(|threshold| threshold.metric_name() == metric).collect_vec();
@@ -70,13 +78,15 @@ fn line(args: &CheckArgs, results: &CheckResults, name: String, default: &str, m
     };
     let Some(measured) = measured else { return line };
     (line.verdict, line.measured) = (Verdict::Pass, measured);
-    for threshold in thresholds {
+    for threshold in &thresholds {
         threshold.warn_of_few_samples(results);
         if threshold.holds(results).unwrap_or(true) {
             line.verdict = Verdict::Fail;
         }
-        // The user's threshold may be on a percentile that the line does not show yet.
-        if threshold.percentile().is_some_and(|percentile| !line.measured.contains(&format!("{percentile} "))) {
+    }
+    // The user's threshold may be on a percentile that the line does not show yet.
+    for threshold in thresholds.into_iter().unique_by(|threshold| threshold.percentile().map(str::to_owned)) {
+        if threshold.percentile().is_some_and(|percentile| !shown.contains(&percentile)) {
             line.measured += &format!(", {}", threshold.describe(results));
         }
     }
@@ -88,7 +98,7 @@ fn servers_line(args: &CheckArgs, results: &CheckResults) -> Line {
     let problems =
         servers.iter().filter_map(|row| Some(format!("{} {}", row.server, row.problem.as_ref()?))).join("; ");
     let measured = format!("{} of {}", servers.len() - results.down, servers.len());
-    line(args, results, "servers that serve clients".into(), "down > 0", Some(measured))
+    line(args, results, "servers that serve clients".into(), "down > 0", Some(measured), &[])
         .advise(&format!("{problems}. Look at the server log there."))
 }
 
@@ -117,7 +127,7 @@ fn commit_line(args: &CheckArgs, results: &CheckResults, row: &ServerRow) -> Lin
     };
     let name = format!("commit latency through {}", row.server);
     let measured = row.commit_us.map(|latency| latency.describe(["p50"]));
-    line(args, &results.of_server(row), name, "commit.p50 > 10ms", measured).advise(&advice)
+    line(args, &results.of_server(row), name, "commit.p50 > 10ms", measured, &["p50"]).advise(&advice)
 }
 
 fn load_lines(args: &CheckArgs, results: &CheckResults, is_commit_slow: bool) -> [Line; 2] {
@@ -139,23 +149,27 @@ fn load_lines(args: &CheckArgs, results: &CheckResults, is_commit_slow: bool) ->
         (format!("latency at {} writes/s", exact(args.rate)), format!("load.{tail} > 50ms"), latency),
         ("highest write throughput".into(), format!("throughput < {}", 2.0 * args.rate), throughput),
     ]
-    .map(|(name, default, measured)| line(args, results, name, &default, measured).advise(advice))
+    .map(|(name, default, measured)| line(args, results, name, &default, measured, &["p50", tail]).advise(advice))
 }
 
 fn errors_line(args: &CheckArgs, results: &CheckResults) -> Line {
     let mut advice = format!("The servers returned {}.", format_errors(&results.errors));
     for (error, fix) in [
-        ("QuotaExceeded", format!("A quota covers {}: raise it, or choose another --prefix.", args.prefix)),
-        ("NoAuth", "Pass --login or --auth for a user whom the ACL allows, or choose another --prefix.".into()),
-        ("ThrottledOp", "The servers are short of memory or overloaded: look at `ringkeeper status`.".into()),
+        (ErrorCode::QuotaExceeded, format!("A quota covers {}: raise it, or choose another --prefix.", args.prefix)),
+        (
+            ErrorCode::NoAuth,
+            "Pass --login or --auth for a user whom the ACL allows, or choose another --prefix.".into(),
+        ),
+        (ErrorCode::ThrottledOp, "The servers are short of memory or overloaded: look at `ringkeeper status`.".into()),
     ] {
-        if results.errors.keys().any(|name| name.contains(error)) {
+        // The keys from a failover begin with the operation.
+        if results.errors.keys().any(|key| key.ends_with(&error_name(error as i32))) {
             advice += &format!(" {fix}");
         }
     }
     let has_sent = !results.commit.is_empty() || !results.errors.is_empty();
     let measured = has_sent.then(|| count(results.errors.values().sum::<u64>() as f64));
-    line(args, results, "rejected requests".into(), "errors > 0", measured).advise(&advice)
+    line(args, results, "rejected requests".into(), "errors > 0", measured, &[]).advise(&advice)
 }
 
 fn fault_lines(args: &CheckArgs, results: &CheckResults) -> Vec<Line> {
@@ -172,7 +186,7 @@ fn fault_lines(args: &CheckArgs, results: &CheckResults) -> Vec<Line> {
         let default = format!("{fault} > {}s", downtime_limit_seconds(fault == "crash"));
         let advice = failover::downtime_advice(longest.and_then(|round| round.phases_ms.as_ref()));
         let name = format!("write downtime after a leader {fault}");
-        lines.push(line(args, results, name, &default, measured).advise(advice));
+        lines.push(line(args, results, name, &default, measured, &[]).advise(advice));
     }
     if !lines.is_empty() {
         let verified = || results.failovers.values().filter_map(|failover| failover.verification.as_ref());

@@ -4,9 +4,8 @@ use super::args::{CheckArgs, parse_options};
 use super::results::CheckResults;
 use crate::arguments::server_list::{Server, addresses};
 use crate::arguments::target::TargetArgs;
-use crate::commands::failover::{self, NO_RECOVERY};
+use crate::commands::failover;
 use crate::commands::run::{self, args::RunArgs};
-use crate::faults::effect::OPTIONS_HINT;
 use crate::faults::injector::check_injectable;
 use crate::machine::round_trip;
 use crate::measurement::prepare::{Preparation, TreeSetup};
@@ -242,14 +241,13 @@ impl Runner<'_> {
             self.with_tree(&self.serving, self.stop, |tree| tree.sync(self.keys.prefix()))?;
             check_interrupt(self.stop)?;
             args.znodes.prefix = self.keys.prefix().to_owned();
+            args.faults.no_effect_hint = "";
             let results = failover::measure_and_keep_znodes(&args, self.stop)?;
             self.add_errors(results.survivors.plus(&results.displaced).errors);
             // Clients whose writes are rejected never recover, which is no failure of the round.
-            let is_rejected = !self.results.errors.is_empty();
-            let failures = results.failures.iter().filter(|failure| !(is_rejected && failure.contains(NO_RECOVERY)));
-            self.results
-                .failures
-                .extend(failures.map(|failure| format!("{name}: {}", failure.replace(OPTIONS_HINT, ""))));
+            let skipped = usize::from(results.has_stalled && !self.results.errors.is_empty());
+            let failures = results.failures.iter().skip(skipped);
+            self.results.failures.extend(failures.map(|failure| format!("{name}: {failure}")));
             self.results.failovers.insert(name, results);
             check_interrupt(self.stop)?;
         }

@@ -86,6 +86,7 @@ impl Accumulator {
         FailoverResults {
             status: Status::of(&failures, interrupted),
             failures,
+            has_stalled: false,
             durability_warning: None,
             write_gap_ms: quantiles(|round| round.write_gap_ms),
             phases_ms: Phases::of_rounds(&rounds.iter().filter_map(|round| round.phases_ms).collect::<Vec<_>>()),

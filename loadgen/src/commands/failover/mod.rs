@@ -21,8 +21,6 @@ mod summary;
 mod timeline;
 mod verify;
 
-pub use round::NO_RECOVERY;
-
 use crate::arguments::credentials::Variables;
 use crate::commands::command::Command;
 use crate::faults::args::Settings;

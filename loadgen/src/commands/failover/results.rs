@@ -21,6 +21,9 @@ use std::collections::BTreeMap;
 pub struct FailoverResults {
     pub status: Status,
     pub failures: Vec<String>,
+    /// The first of the failures is that clients did not write again after a fault.
+    #[serde(skip)]
+    pub has_stalled: bool,
     /// Names the servers that report that they acknowledge writes before their fsync.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub durability_warning: Option<String>,

@@ -8,9 +8,10 @@ use crate::faults::effect::{EffectWatch, StateBeforeFault};
 use crate::faults::fault::Fault;
 use crate::faults::task::{self, Task};
 use crate::servers::role::await_leader;
-use anyhow::{Context, Error, Result, bail};
+use anyhow::{Context, Error, Result};
 use loadgen_driver::engine::pool::ReconnectingSession;
 use loadgen_driver::engine::{Nanos, SECOND, nanos};
+use std::fmt;
 use std::process::Child;
 use std::sync::Once;
 use std::thread::spawn;
@@ -24,8 +25,15 @@ const INJECTION_TIMEOUT: Nanos = 5 * SECOND;
 /// Time between two checks of the tasks that run alongside the clients.
 const POLL_INTERVAL: Nanos = SECOND / 200;
 
-/// Part of the failure of a round in which some clients did not write again.
-pub const NO_RECOVERY: &str = "clients had no write acknowledged";
+/// The failure of a round in which some clients did not write again, with its message.
+#[derive(Debug)]
+pub struct NoRecovery(String);
+
+impl fmt::Display for NoRecovery {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
 
 pub struct FinishedRound {
     pub record: Record,
@@ -43,9 +51,9 @@ impl FailoverRun<'_> {
         let metrics_before = self.query_election_metrics()?;
         let target = self.args.faults.target.choose(leader, self.servers.len(), &mut self.random);
         let fault = Fault::prepare(&self.args.faults, &self.servers[target])?;
-        let servers = self.servers.clone();
+        let (servers, hint) = (self.servers.clone(), self.args.faults.no_effect_hint);
         let state_before =
-            self.poll_until_done(spawn(move || Ok(StateBeforeFault::query(&servers, leader, target))))?;
+            self.poll_until_done(spawn(move || Ok(StateBeforeFault::query(&servers, leader, target, hint))))?;
         self.connect_to_home_servers()?;
         let losses_before_round = self.fleet.take_recording().losses.len() as u64;
         let started_at = self.clock.now() + START_DELAY;
@@ -181,10 +189,10 @@ impl FailoverRun<'_> {
                 let stalled_count = stalled.len();
                 let total = clients.len();
                 let seconds = self.args.faults.timeout.as_secs();
-                bail!(
-                    "{stalled_count} of {total} {NO_RECOVERY} within {seconds} s of the fault; \
+                return Err(Error::msg(NoRecovery(format!(
+                    "{stalled_count} of {total} clients had no write acknowledged within {seconds} s of the fault; \
                      first client: {reason}"
-                );
+                ))));
             }
             self.fleet.run_once(self.clock.now() + POLL_INTERVAL)?;
         }

@@ -7,6 +7,7 @@ use super::fleet::Fleet;
 use super::history::WriteHistory;
 use super::recording::Recording;
 use super::results::FailoverResults;
+use super::round::NoRecovery;
 use super::summary;
 use super::verify::{self, Verification};
 use crate::arguments::server_list::{self, Server};
@@ -135,7 +136,9 @@ impl<'a> FailoverRun<'a> {
     pub fn measure(&mut self) -> FailoverResults {
         let addresses = server_list::addresses(&self.servers);
         let durability_warning = durability::query_warning(&addresses, self.args.servers.security());
-        let mut failures: Vec<String> = self.run_rounds().err().iter().map(|error| format!("{error:#}")).collect();
+        let error = self.run_rounds().err();
+        let has_stalled = error.as_ref().is_some_and(anyhow::Error::is::<NoRecovery>);
+        let mut failures: Vec<String> = error.iter().map(|error| format!("{error:#}")).collect();
         let interrupted = self.stop.is_set();
         let cpu_ns = (cpu::of_self().total_us() - self.cpu_us_at_start) * 1e3;
         let loadgen_cores = cpu_ns / (self.clock.now() - self.started_at).max(1) as f64;
@@ -147,7 +150,7 @@ impl<'a> FailoverRun<'a> {
         report_restarted_servers(&self.servers);
         let results =
             std::mem::take(&mut self.accumulator).conclude(failures, interrupted, verification, loadgen_cores);
-        FailoverResults { durability_warning, ..results }
+        FailoverResults { has_stalled, durability_warning, ..results }
     }
 
     /// Deletes the znodes, unless `--keep` is set. After a failure they stay, for inspection.
