@@ -18,6 +18,8 @@ pub fn downtime_limit_seconds(is_crash: bool) -> u32 {
 
 /// Says what to look at, for the longest phase of a downtime.
 pub fn downtime_advice(phases: Option<&Phases<f64>>) -> &'static str {
+    // ZooKeeper reports only its election time, which leaves its timeout unexplained.
+    let phases = phases.filter(|phases| phases.get("detect").is_some());
     // The first entry is the whole downtime.
     let parts = PHASE_NAMES.iter().skip(1).filter_map(|(key, _)| Some((*key, *phases?.get(key)?)));
     match parts.max_by(|a, b| a.1.total_cmp(&b.1)).map(|(key, _)| key) {
@@ -29,7 +31,6 @@ pub fn downtime_advice(phases: Option<&Phases<f64>>) -> &'static str {
             "Most of it is the catch-up and the first commit: look at the followers' disks and their lag."
         }
         Some(_) => "Most of it is outside the election: look at the server logs, and at the clients' network.",
-        // Only Ringkeeper reports the phases.
         None => {
             "Look at the election in the server logs. ZooKeeper detects a frozen leader only after tickTime x \
              syncLimit, by default 10 s: try tickTime=500."
@@ -100,6 +101,12 @@ mod tests {
         let status = if lost > 0 { "failed" } else { "complete" };
         let rounds = downtimes_ms.iter().map(round).collect_vec();
         json!({"status": status, "rounds": rounds, "verification": {"lost": lost, "acknowledged": 1200}})
+    }
+
+    #[test]
+    fn a_downtime_with_only_an_election_time_is_blamed_on_zookeepers_timeout() {
+        let result = json!({"rounds": [{"phases_ms": {"whole": 11_200, "elect": 200, "unexplained": 11_000}}]});
+        assert!(downtime_advice(phases_of(&result).first()).contains("tickTime"));
     }
 
     #[test]
