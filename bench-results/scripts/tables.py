@@ -144,7 +144,11 @@ class Comparison:
         self.cells = {(cell["workload"], cell["label"]): cell for cell in self.result["cells"]}
 
     def value(self, workload: str, variant: str, key: str) -> float:
-        return self.cells[workload, variant]["overall"][key]
+        cell = self.cells[workload, variant]
+        if key == "write_gap_p50_ms":
+            # In the results of loadgen 0.6.0, this field has the lower of two middle values.
+            return statistics.median(fault["write_gap_ms"] for run in cell["repetitions"] for fault in run["rounds"])
+        return cell["overall"][key]
 
     def plain(self, workload: str, variant: str, key: str) -> str:
         overall = self.cells[workload, variant]["overall"]

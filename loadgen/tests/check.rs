@@ -62,7 +62,7 @@ fn a_healthy_ensemble_passes_through_a_crash_and_a_freeze_and_the_report_has_the
     for text in lines(&ran, "pass").into_iter().chain(["PASS: all 10", "Mean commit latency"]) {
         assert!(first_screen.contains(text), "{text}: {first_screen}");
     }
-    assert!(details.contains("Phases of the write downtime, in the median round"));
+    assert!(details.contains("Phases of the write downtime, in the middle round"));
 }
 
 #[test]

@@ -82,7 +82,7 @@ fn a_failover_page_names_its_servers_and_has_one_p50_units_and_separate_labels()
     let needed = [
         "on zk1:2281, zk2:2281",
         "fault injected into the leader",
-        "<td>60.0 ms",
+        "<td>65.0 ms",
         "<dd>6 s<",
         "<dd>600/s<",
         "<dd>100 bytes<",

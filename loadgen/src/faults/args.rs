@@ -36,7 +36,6 @@ pub struct FaultArgs {
     /// failure.
     #[arg(long, requires = "fault_command")]
     pub allow_no_effect: bool,
-
     /// End of the messages about a fault without an effect. A command that lacks the options in it clears it.
     #[arg(skip = NO_EFFECT_HINT)]
     #[serde(skip)]

@@ -5,7 +5,7 @@ use super::labels::derive;
 use super::model::{Measurement, Series};
 use super::settings::{self, format_setting};
 use crate::results::durability;
-use crate::results::metric::{Metric, Summary};
+use crate::results::metric::Metric;
 use crate::results::spread::{Quantiles, Spread};
 use itertools::Itertools;
 use serde_json::{Map, Value};
@@ -44,12 +44,7 @@ impl System {
     }
 
     pub fn spread(&self, metric: &Metric) -> Option<Spread> {
-        let spread = Spread::of(self.values(metric))?;
-        Some(match metric.summary {
-            // The p50 of rounds is not interpolated, so that it agrees with the result file and the table of phases.
-            Summary::OfRounds(_) => Spread { median: Quantiles::of(self.values(metric)).p50, ..spread },
-            Summary::Median | Summary::Maximum => spread,
-        })
+        Spread::of(self.values(metric))
     }
 
     /// Omits a percentile for which any repetition has too few samples. That one has probably stalled, so the others
@@ -67,7 +62,7 @@ impl System {
         }
     }
 
-    /// Returns the repetition that represents all: the median by its primary metric.
+    /// Returns the repetition that represents all: the middle one by its primary metric, or the lower of two.
     pub fn median_repetition(&self) -> Option<&Measurement> {
         let primary_value = |measurement: &Measurement| {
             primary_series(measurement)

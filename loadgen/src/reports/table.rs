@@ -82,7 +82,7 @@ pub fn kinds(format: Format, section: &Section) -> String {
         }
         rows.push(row);
     }
-    format.table("By operation type, from the median repetition", &header, &rows)
+    format.table("By operation type, from the middle repetition", &header, &rows)
 }
 
 /// Returns the phases of the failovers, over all rounds of all repetitions of each system.

@@ -24,7 +24,7 @@ impl Spread {
     }
 }
 
-/// Percentiles of a few values. Each is one of the values (nearest rank); nothing is interpolated.
+/// Percentiles of a few values. `p50` is the median of [`Spread`]; the others are among the values (nearest rank).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct Quantiles {
     pub count: usize,
@@ -41,7 +41,8 @@ impl Quantiles {
         sorted.sort_by(f64::total_cmp);
         let rank = |share: f64| ((share * sorted.len() as f64).ceil() as usize).max(1) - 1;
         let at = |share: f64| sorted.get(rank(share)).copied().unwrap_or(0.0);
-        Quantiles { count: sorted.len(), p50: at(0.5), p90: at(0.9), p99: at(0.99), max: at(1.0) }
+        let p50 = Spread::of(sorted.iter().copied()).map_or(0.0, |spread| spread.median);
+        Quantiles { count: sorted.len(), p50, p90: at(0.9), p99: at(0.99), max: at(1.0) }
     }
 }
 

@@ -4,7 +4,7 @@ use crate::reports::draw::{Axis, Canvas, Chart, ChartBuilder, Panel, Stroke};
 use crate::reports::model::RoundTimeline;
 use crate::reports::sections::{Section, System};
 use crate::results::metric::Unit;
-use crate::results::spread::Spread;
+use crate::results::spread::{Quantiles, Spread};
 use itertools::Itertools;
 
 const GAPS_PANEL_HEIGHT: f64 = 230.0;
@@ -45,31 +45,31 @@ fn gaps_chart(section: &Section, clients: &str, name: String) -> Option<Chart> {
         let step = |(index, ns): (usize, &f64)| [(*ns, share(index)), (*ns, share(index + 1))];
         let path = panel.path(lengths.iter().enumerate().flat_map(step));
         svg.canvas.polyline(system.style, Stroke::Main, &path);
-        for quantile in [0.5, 0.9, 1.0] {
-            let rank = ((quantile * lengths.len() as f64).ceil() as usize).clamp(1, lengths.len());
-            let ns = lengths[rank - 1];
+        let Quantiles { p50, p90, max, .. } = Quantiles::of(lengths.iter().copied());
+        for (quantile, ns) in [(0.5, p50), (0.9, p90), (1.0, max)] {
             let percent = Unit::Share.show_compact(quantile);
             let tip = format!("{}: {percent} within {}", system.label, Unit::NANOS.show(ns));
-            svg.canvas.marker(system.style, panel.to_pixels(ns, share(rank)), &tip);
+            svg.canvas.marker(system.style, panel.to_pixels(ns, quantile), &tip);
         }
     }
     let mut sentences = lines.iter().map(|(system, lengths)| {
-        let [median, longest] = [*lower_median(lengths), lengths[lengths.len() - 1]].map(|ns| Unit::NANOS.show(ns));
+        let quantiles = Quantiles::of(lengths.iter().copied());
+        let [median, longest] = [quantiles.p50, quantiles.max].map(|ns| Unit::NANOS.show(ns));
         format!("{}: median {median}, max {longest}.", system.label)
     });
     Some(svg.finish(name, sentences.join(" ")))
 }
 
 /// Returns the middle item of a list that is not empty, or the first of the two middle ones.
-fn lower_median<T>(sorted: &[T]) -> &T {
+fn lower_middle<T>(sorted: &[T]) -> &T {
     &sorted[(sorted.len() - 1) / 2]
 }
 
-/// Maximum number of rounds that are drawn in addition to the median one, per system. Those with the longest downtimes
+/// Maximum number of rounds that are drawn in addition to the middle one, per system. Those with the longest downtimes
 /// are left out; the charts of [`draw_gaps`] show the downtimes of all rounds.
 const MAX_FAINT_ROUNDS: usize = 30;
 
-/// Draws the rounds; the median one of each system is highlighted. `None` if the documents have no timelines.
+/// Draws the rounds; the middle one of each system is highlighted. `None` if the documents have no timelines.
 pub fn draw_rounds(section: &Section, name: String) -> Option<Chart> {
     let lines = section.items_by_system(1, |system| {
         let rounds = system.measurements.iter().flat_map(|measurement| &measurement.rounds);
@@ -87,18 +87,18 @@ pub fn draw_rounds(section: &Section, name: String) -> Option<Chart> {
     let y = Axis::from_zero("writes per second (bursts are clipped)", Unit::Rate, [max_rate]);
     let panel = svg.panel(ROUNDS_PANEL_HEIGHT, x, y);
     for (system, rounds) in &lines {
-        let median = *lower_median(rounds);
-        for round in rounds.iter().take(MAX_FAINT_ROUNDS).filter(|round| !std::ptr::eq(**round, median)) {
+        let middle = *lower_middle(rounds);
+        for round in rounds.iter().take(MAX_FAINT_ROUNDS).filter(|round| !std::ptr::eq(**round, middle)) {
             svg.canvas.polyline(system.style, Stroke::Faint, &panel.path(round.writes.iter().copied()));
         }
-        svg.canvas.polyline(system.style, Stroke::Main, &panel.path(median.writes.iter().copied()));
+        svg.canvas.polyline(system.style, Stroke::Main, &panel.path(middle.writes.iter().copied()));
     }
     mark_events(&mut svg.canvas, &panel, &lines);
     let mut sentences = lines.iter().map(|(system, rounds)| {
         format!(
-            "{}: write downtime of {} in the median round.",
+            "{}: write downtime of {} in the middle round.",
             system.label,
-            Unit::NANOS.show(lower_median(rounds).downtime_ns)
+            Unit::NANOS.show(lower_middle(rounds).downtime_ns)
         )
     });
     Some(svg.finish(name, sentences.join(" ")))
@@ -109,11 +109,11 @@ fn mark_events(canvas: &mut Canvas, panel: &Panel, lines: &[(&System, Vec<&Round
     let mut events = vec![(0.0, "fault")];
     let label;
     if let [(_, rounds)] = lines {
-        let median = *lower_median(rounds);
-        label = format!("fault: writes stop for {}", Unit::NANOS.show(median.downtime_ns));
+        let middle = *lower_middle(rounds);
+        label = format!("fault: writes stop for {}", Unit::NANOS.show(middle.downtime_ns));
         events[0].1 = &label;
-        events.push((median.undone_at_ns, "fault undone"));
-        events.extend(median.recovered_at_ns.map(|recovered_at_ns| (recovered_at_ns, "recovered")));
+        events.push((middle.undone_at_ns, "fault undone"));
+        events.extend(middle.recovered_at_ns.map(|recovered_at_ns| (recovered_at_ns, "recovered")));
     }
     panel.mark_events(canvas, &events);
 }

@@ -27,7 +27,7 @@ impl Bar {
     }
 }
 
-/// Draws the phases of each system's median round; `None` if the servers report no phases.
+/// Draws the phases of each system's middle round; `None` if the servers report no phases.
 pub fn failover_phases(section: &Section, name: String) -> Option<Chart> {
     let systems = section.items_by_system(1, |system| {
         let rounds = system.measurements.iter().flat_map(|measurement| &measurement.phases);
@@ -40,7 +40,7 @@ pub fn failover_phases(section: &Section, name: String) -> Option<Chart> {
             parts: PHASE_NAMES[1..].iter().zip(parts).map(|((_, name), ms)| (*name, ms * 1e6)).collect(),
         }
     });
-    draw("Phases of the write downtime, in the median round", &section.title, &bars.collect_vec(), name)
+    draw("Phases of the write downtime, in the middle round", &section.title, &bars.collect_vec(), name)
 }
 
 /// Draws the commit latency through each server of a check.

@@ -122,9 +122,9 @@ fn latencies_count_from_the_intended_time_and_by_group() {
 }
 
 #[test]
-fn quantiles_are_actual_samples() {
+fn quantiles_are_the_median_and_actual_samples() {
     let q = Quantiles::of((1..=30).map(f64::from));
-    assert_eq!((q.count, q.p50, q.p90, q.p99, q.max), (30, 15.0, 27.0, 30.0, 30.0));
+    assert_eq!((q.count, q.p50, q.p90, q.p99, q.max), (30, 15.5, 27.0, 30.0, 30.0));
     assert_eq!(Quantiles::of([7.0]), Quantiles { count: 1, p50: 7.0, p90: 7.0, p99: 7.0, max: 7.0 });
     assert_eq!(Quantiles::of([]), Quantiles::default());
 }
