@@ -32,8 +32,9 @@ fn loads() -> Vec<PathBuf> {
         .into()
 }
 
+/// Returns three repetitions of four rounds for each system.
 fn failovers() -> Vec<PathBuf> {
-    ["failover-ringkeeper-kill-1", "failover-zookeeper-kill-1"].map(fixture).into()
+    ["failover-ringkeeper-kill-1", "failover-zookeeper-kill-1"].repeat(3).into_iter().map(fixture).collect()
 }
 
 /// Writes a changed copy of a fixture to a file.
@@ -94,6 +95,9 @@ fn a_failover_page_names_its_servers_and_has_one_p50_units_and_separate_labels()
 
 #[test]
 fn failovers_become_distributions_of_gaps() {
+    let html = page(&[], &failovers()[..2]);
+    assert_eq!(count(&html, "<svg"), 1, "four rounds have bars, but no distribution");
+    assert!(html.contains("zookeeper vs. ringkeeper. Worse: write downtime"), "{html}");
     let html = page(&[], &failovers());
     assert_eq!(count(&html, "<svg"), 4, "bars, and the gaps of each group of clients");
     assert!(html.contains("Write downtime seen by a client of a surviving server"));
@@ -311,6 +315,9 @@ fn hostile_page(directory: &Path) -> (PathBuf, String) {
             infect(document);
             document["result"]["failures"] = serde_json::json!([HOSTILE]);
             document["result"]["kinds"]["more"] = document["result"]["all"].clone();
+            if let Some(rounds) = document["result"].get_mut("rounds").and_then(Value::as_array_mut) {
+                *rounds = rounds.iter().cycle().take(12).cloned().collect();
+            }
             document["command"] = command.into();
         });
         let named = directory.join(format!("{name}<img src=x>.json"));

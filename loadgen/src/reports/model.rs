@@ -12,6 +12,8 @@ use serde_json::Value;
 
 /// Name of the latency curve that covers all kinds of operation.
 pub const ALL_KINDS: &str = "all";
+/// Name of the group of clients that has one write downtime for each round of a failover.
+pub const ALL_CLIENTS: &str = "all clients at once";
 
 pub const NANOS_PER_MICRO: f64 = 1e3;
 

@@ -1,7 +1,7 @@
 //! Draws the charts of a failover: the distribution of write downtimes (gaps), and the write rate around the fault.
 
 use crate::reports::draw::{Axis, Canvas, Chart, ChartBuilder, Panel, Stroke};
-use crate::reports::model::RoundTimeline;
+use crate::reports::model::{ALL_CLIENTS, RoundTimeline};
 use crate::reports::sections::{Section, System};
 use crate::results::metric::Unit;
 use crate::results::spread::{Quantiles, Spread};
@@ -11,9 +11,14 @@ const GAPS_PANEL_HEIGHT: f64 = 230.0;
 const ROUNDS_PANEL_HEIGHT: f64 = 240.0;
 /// The axis of the write rate covers at most this multiple of the median rate.
 const MAX_RATE_TO_MEDIAN: f64 = 3.0;
+/// Fewer rounds than this have no distribution to speak of: the clients of one round all see the same failover.
+const MIN_ROUNDS_FOR_GAPS: usize = 10;
 
-/// Draws one chart for each group of clients.
+/// Draws one chart for each group of clients, if a system has enough rounds.
 pub fn draw_gaps(section: &Section, name: &dyn Fn(&str) -> String) -> Vec<Chart> {
+    if section.systems.iter().all(|system| sorted_gaps(system, ALL_CLIENTS).len() < MIN_ROUNDS_FOR_GAPS) {
+        return Vec::new();
+    }
     let first_with_gaps = section.measurements().find(|measurement| !measurement.gaps.is_empty());
     let groups = first_with_gaps.into_iter().flat_map(|measurement| &measurement.gaps).enumerate();
     groups.filter_map(|(index, (clients, _))| gaps_chart(section, clients, name(&format!("gaps-{index}")))).collect()

@@ -1,6 +1,6 @@
 //! Extracts the measurement from a result of `failover`: write downtimes and timelines, round by round.
 
-use crate::reports::model::{Measurement, RoundTimeline, series};
+use crate::reports::model::{ALL_CLIENTS, Measurement, RoundTimeline, series};
 use crate::results::metric::{of_command, select};
 use crate::results::phases::phases_of;
 use serde::Deserialize;
@@ -41,7 +41,7 @@ pub fn from_failover(result: &Value) -> Result<Measurement, serde_json::Error> {
     Ok(Measurement {
         metrics: series(of_command("failover"), result),
         gaps: vec![
-            ("all clients at once", gaps("write_gap_ms")),
+            (ALL_CLIENTS, gaps("write_gap_ms")),
             ("a client of a surviving server", gaps("survivor_gap_ms/*")),
             ("a client of the failed server", gaps("displaced_gap_ms/*")),
         ],
