@@ -1,5 +1,4 @@
-//! The elements of a report, as HTML or as Markdown. Text is fully escaped for HTML. For Markdown, only `|`, `<` and
-//! line breaks are replaced.
+//! The elements of a report, as HTML or as Markdown. Text is escaped for both, so it never becomes markup.
 
 use super::draw::escape;
 use itertools::Itertools;
@@ -14,7 +13,7 @@ impl Format {
     fn escape_text(self, text: &str) -> String {
         match self {
             Format::Html => escape(text),
-            Format::Markdown => text.replace('|', "\\|").replace('<', "&lt;").replace(['\n', '\r'], " "),
+            Format::Markdown => escape_markdown(text),
         }
     }
 
@@ -61,13 +60,21 @@ impl Format {
 
     /// Returns a list whose items have a heading, a text, and lines of code.
     pub fn headed_list<'i>(self, items: impl Iterator<Item = (&'i str, &'i str, &'i [String])>) -> String {
-        let (bold, code) =
-            if self == Format::Html { (["<b>", "</b>"], ["<code>", "</code>"]) } else { (["**"; 2], [" `", "`"]) };
-        let enclose = |[open, close]: [&str; 2], text: &str| format!("{open}{}{close}", self.escape_text(text));
+        let [open, close] = if self == Format::Html { ["<b>", "</b>"] } else { ["**"; 2] };
         self.list_of_markup(items.map(|(heading, text, lines)| {
-            let lines = lines.iter().map(|line| enclose(code, line)).join("");
-            format!("{}. {}{lines}", enclose(bold, heading), self.escape_text(text))
+            let lines = lines.iter().map(|line| self.code(line)).join("");
+            format!("{open}{}{close}. {}{lines}", self.escape_text(heading), self.escape_text(text))
         }))
+    }
+
+    fn code(self, line: &str) -> String {
+        if self == Format::Html {
+            return format!("<code>{}</code>", escape(line));
+        }
+        // A code span has no escapes: its delimiter must be longer than any run of backticks in it.
+        let backticks = line.matches('`').count();
+        let (fence, space) = ("`".repeat(backticks + 1), if backticks > 0 { " " } else { "" });
+        format!(" {fence}{space}{}{space}{fence}", line.replace(['\n', '\r'], " "))
     }
 
     fn list_of_markup(self, items: impl Iterator<Item = String>) -> String {
@@ -108,9 +115,44 @@ impl Format {
     }
 }
 
+/// Escapes a character only where it could be markup, because people also read the Markdown as it is.
+fn escape_markdown(text: &str) -> String {
+    let text = text.replace(['\n', '\r'], " ");
+    let leading_digits = text.chars().take_while(char::is_ascii_digit).count();
+    let mut escaped = String::new();
+    for (at, (before, c, after)) in format!(" {text} ").chars().tuple_windows::<(char, char, char)>().enumerate() {
+        let is_markup = match c {
+            '\\' | '*' | '`' | '|' | '~' | '$' => true,
+            '_' => !before.is_alphanumeric() || !after.is_alphanumeric(),
+            '&' => after != ' ',
+            '(' => before == ']',
+            // These begin a heading, a quotation, the definition of a link, or a list.
+            '#' | '>' | '[' => at == 0,
+            '-' | '+' => at == 0 && after == ' ',
+            '.' | ')' => at > 0 && at == leading_digits && after == ' ',
+            _ => false,
+        };
+        escaped.extend(is_markup.then_some('\\').into_iter().chain([c]));
+    }
+    escaped.replace('<', "&lt;")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn names_do_not_become_markdown() {
+        for (text, escaped) in [
+            ("batch*2 `a` _b_ ~c [d](e) &lt; \\", r"batch\*2 \`a\` \_b\_ \~c [d]\(e) \&lt; \\"),
+            ("# a", r"\# a"),
+            ("1. a", r"1\. a"),
+            ("1.5 ms with io_uring [not durable] (a - b)", "1.5 ms with io_uring [not durable] (a - b)"),
+        ] {
+            assert_eq!(escape_markdown(text), escaped);
+        }
+        assert_eq!(["a=*|<", "a=`b`"].map(|line| Format::Markdown.code(line)), [" `a=*|<`", " ``` a=`b` ```"]);
+    }
 
     #[test]
     fn markdown_table_escapes_its_cells_and_puts_notes_in_parentheses() {
