@@ -264,6 +264,19 @@ fn one_repetition_gives_no_recommendation() {
 }
 
 #[test]
+fn a_quiet_comparison_prints_its_verdicts_and_no_tables() {
+    let Some(_) = ringkeeper() else { return };
+    let comparison = Comparison::new();
+    let arguments = comparison.arguments(&format!("repetitions = 1\n{DURABILITY}{QUICK}"));
+    let ran = loadgen(&format!("{arguments} -q")).expect(0);
+    let document = comparison.document();
+    let lines = ["/result/verdicts/0", "/result/durability_warning"]
+        .map(|path| format!("- {}\n", document.pointer(path).unwrap().as_str().unwrap()));
+    assert_eq!(ran.stdout, lines.concat());
+    assert!(ran.stderr.contains("No recommendation") && comparison.page().contains("|---"), "{ran:#?}");
+}
+
+#[test]
 fn an_interrupted_comparison_says_so_and_gives_no_recommendation() {
     let Some(_) = ringkeeper() else { return };
     let comparison = Comparison::new();

@@ -100,9 +100,9 @@ impl Page<'_> {
         if advice.is_none() && !verdicts.is_empty() {
             text += &(format.heading(3, "Verdicts") + &format.list(verdicts));
         }
-        let measurements = self.sources.iter().flat_map(|source| &source.measurements);
-        let disks = measurements.filter_map(|measurement| measurement.disk.as_deref());
-        text.extend(emulated_disk::caveat(disks).map(|caveat| format.paragraph("rule", caveat)));
+        let workloads = self.sources.iter().filter_map(|source| source.document.settings.get("workloads")?.as_array());
+        let sync_delays_us = workloads.flatten().filter_map(|workload| workload["sync_delay_us"].as_u64());
+        text.extend(emulated_disk::caveat(sync_delays_us).map(|caveat| format.paragraph("rule", caveat)));
         // Older documents lack this count, and their verdicts follow another rule.
         if self.conclusions.undecided.is_some() {
             text += &format.paragraph("rule", RULE);

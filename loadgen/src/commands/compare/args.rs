@@ -156,7 +156,7 @@ pub struct CompareArgs {
     #[arg(long)]
     #[serde(skip)]
     pub plan: bool,
-    /// Print only the tables, without progress.
+    /// Print only the verdicts and warnings, without progress and tables.
     #[arg(short, long)]
     #[serde(skip)]
     pub quiet: bool,

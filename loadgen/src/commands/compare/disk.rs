@@ -1,6 +1,5 @@
 //! Emulated disks: Ringkeeper delays every fsync to show how it would perform on a slower one.
 
-use crate::results::emulated_disk::NAME_PREFIX;
 use crate::results::metric::Unit;
 use crate::units::parse_duration;
 use anyhow::{Context, Result, bail};
@@ -30,6 +29,6 @@ pub fn format_sync_delay(us: u64) -> String {
 pub fn disk_name(sync_delay_us: Disk) -> String {
     match sync_delay_us {
         None | Some(0) => "Real disk".into(),
-        Some(us) => format!("{NAME_PREFIX} ({})", format_sync_delay(us)),
+        Some(us) => format!("Slower disk ({})", format_sync_delay(us)),
     }
 }

@@ -33,6 +33,7 @@ use crate::servers::settings_check::{IgnoredSetting, check_settings};
 use crate::servers::variant::Variant;
 use anyhow::{Context, Result, ensure};
 use args::CompareArgs;
+use cells::Cell;
 use contention::CpuUse;
 use definition::Definition;
 use loadgen_driver::engine::Stop;
@@ -68,9 +69,7 @@ fn compare(args: &CompareArgs, stop: &Stop) -> Result<Exit> {
     for dir in [&output.join("runs"), &output.join("logs"), &args.dir] {
         fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     }
-    if !args.quiet {
-        contention::current_warnings().iter().for_each(|warning| eprintln!("loadgen: warning: {warning}"));
-    }
+    contention::current_warnings().iter().for_each(|warning| eprintln!("loadgen: warning: {warning}"));
     let results = CompareResults { cells: cells::empty_cells(&definition), ..CompareResults::default() };
     let mut comparison = ComparisonRun {
         args,
@@ -110,7 +109,7 @@ fn resolve_settings(definition: &mut Definition) -> Result<()> {
     Ok(())
 }
 
-/// Writes the JSON document and the reports, and prints the tables.
+/// Writes the JSON document and the reports, and prints the tables or only the verdicts.
 fn publish(args: &CompareArgs, definition: &Definition, started: SystemTime, results: CompareResults) -> Result<Exit> {
     let mut document = Document::new("compare", started, definition, results);
     if definition.variants.iter().any(Variant::uses_local_disk) {
@@ -137,15 +136,20 @@ fn publish(args: &CompareArgs, definition: &Definition, started: SystemTime, res
     let hint = if tables.is_ok() { format!("; open {}", html.display()) } else { String::new() };
     let page = tables.unwrap_or_default() + &setup::describe(definition, results, &document.environment);
     write_output(&args.output.join("compare.md"), &page)?;
-    print_unless_closed(&page);
-    if stdout().is_terminal() {
-        print_unless_closed(&summary::describe(results));
+    if args.quiet {
+        for cell in &results.cells {
+            let Cell { workload, label, failures, .. } = cell;
+            failures.iter().for_each(|failure| eprintln!("loadgen: {workload}: {label} failed: {failure}"));
+        }
+    } else {
+        print_unless_closed(&page);
     }
-    if !args.quiet {
-        // These are repeated, because the tables have pushed them off the screen.
-        results.warnings.iter().for_each(|warning| eprintln!("loadgen: warning: {warning}"));
-        results.advice.iter().for_each(|advice| eprintln!("loadgen: {}", advice.recommendation));
-        eprintln!("loadgen: results are in {}{hint}", args.output.display());
+    if args.quiet || stdout().is_terminal() {
+        print_unless_closed(&summary::describe(definition, results, args.quiet));
     }
+    // The tables have these too, but push them off the screen.
+    results.warnings.iter().for_each(|warning| eprintln!("loadgen: warning: {warning}"));
+    results.advice.iter().for_each(|advice| eprintln!("loadgen: {}", advice.recommendation));
+    eprintln!("loadgen: results are in {}{hint}", args.output.display());
     Ok(Exit::of(results.status, args.fail_if_worse && is_any_worse))
 }
