@@ -38,12 +38,17 @@ impl Page<'_> {
         !self.conclusions.verdicts.is_empty() || !self.conclusions.checks.is_empty()
     }
 
+    /// Returns true if there is advice for a disk. Otherwise the verdicts take its place next to the chart.
+    fn has_advice(&self) -> bool {
+        self.conclusions.advice.as_ref().is_some_and(|advice| !advice.disks.is_empty())
+    }
+
     /// Returns the results without the HTML head and the description of the setup.
     pub fn body(&self, format: Format) -> String {
-        let Conclusions { verdicts, advice, findings, .. } = self.conclusions;
+        let Conclusions { verdicts, findings, .. } = self.conclusions;
         let is_folded = self.has_verdicts();
         let mut text = self.first_screen(format);
-        if advice.is_some() {
+        if self.has_advice() {
             text += &format.folded_section("Verdicts", &format.list(verdicts));
         }
         text += &format.section(
@@ -74,8 +79,7 @@ impl Page<'_> {
         let Conclusions { warnings, omissions, advice, verdicts, .. } = self.conclusions;
         let mut text = format.heading(1, self.title) + &format.paragraph("lead", &subtitle(self.sources));
         // The advice for each disk has that warning already.
-        let has_advice = advice.as_ref().is_some_and(|advice| !advice.disks.is_empty());
-        let durability_warning = self.conclusions.durability_warning.as_ref().filter(|_| !has_advice);
+        let durability_warning = self.conclusions.durability_warning.as_ref().filter(|_| !self.has_advice());
         let warnings = warnings
             .iter()
             .chain(omissions)
@@ -97,7 +101,7 @@ impl Page<'_> {
             let items = disk.items.iter().map(|item| (&item.heading[..], &item.text[..], &item.lines[..]));
             text += &(format.heading(3, &disk.disk) + &format.headed_list(items));
         }
-        if advice.is_none() && !verdicts.is_empty() {
+        if !self.has_advice() && !verdicts.is_empty() {
             text += &(format.heading(3, "Verdicts") + &format.list(verdicts));
         }
         let workloads = self.sources.iter().filter_map(|source| source.document.settings.get("workloads")?.as_array());
