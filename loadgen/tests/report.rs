@@ -166,6 +166,63 @@ fn a_variant_whose_runs_all_failed_is_shown_with_its_failure() {
     assert!(html.contains("Warning: status: failed") && html.contains("mute: failed: no leader"), "{html}");
 }
 
+/// Writes a result of `check`, with the fields of release 0.6.0, and one freeze.
+fn check(
+    directory: &Path,
+    name: &str,
+    version: &str,
+    durability: Option<&str>,
+    [rate, freeze_ms]: [f64; 2],
+) -> PathBuf {
+    let line = |metric: &str, name: &str, verdict: &str| serde_json::json!({"metric": metric, "name": name, "verdict": verdict, "measured": "x", "fails_if": "y"});
+    let file = changed("zookeeper-writes64x1-1", directory, |document| {
+        let mut load = document["result"].take();
+        load["rate"] = rate.into();
+        document["command"] = "check".into();
+        document["result"] = serde_json::json!({
+            "conclusion": "", "notes": [],
+            "servers": [{"server": name, "version": version, "durability": durability, "writes": 9,
+                         "commit_us": load["all"]["latency_us"], "parts_us": {"round_trip": 1, "replication": 2}}],
+            "lines": [
+                line("commit", "commit latency through a", "pass"),
+                line("throughput", "throughput", "pass"),
+                line("freeze", "freeze", if freeze_ms > 5e3 { "fail" } else { "pass" }),
+            ],
+            "commit": {"a": load}, "saturation": load,
+            "failovers": {"freeze": {"write_gap_ms": {"count": 1, "max": freeze_ms}, "rounds": [{"write_gap_ms": freeze_ms}]}},
+        });
+    });
+    let named = directory.join(format!("{name}.json"));
+    fs::rename(file, &named).unwrap();
+    named
+}
+
+#[test]
+fn several_checks_are_one_table_under_a_sentence_that_says_which_is_better() {
+    let directory = tempfile::tempdir().unwrap();
+    let ours = "3.9.5-ringkeeper-0.6.0-abc, built on 2026-01-01 00:00 UTC";
+    let old = check(directory.path(), "old", "3.10.0-abc, built on 2026-01-01", Some("always"), [1e4, 11_000.0]);
+    let new = check(directory.path(), "new", ours, Some("always"), [4e4, 200.0]);
+    let unknown = check(directory.path(), "unknown", ours, None, [5e3, 200.0]);
+    let first_screen = |files: [&PathBuf; 2]| {
+        let html = page(&[], &files.map(PathBuf::clone));
+        let (first_screen, rest) = html.split_once("<details>").unwrap();
+        assert_eq!((count(first_screen, "<table"), count(first_screen, "<svg")), (1, 0), "{first_screen}");
+        assert!(rest.contains("Mean commit latency"), "{rest}");
+        first_screen.to_owned()
+    };
+    let answer = "new (Ringkeeper 0.6.0) is better than old (ZooKeeper 3.10.0) in 2 of 3 results: throughput (4.00×); \
+                  freeze (55.0×).<";
+    for (files, ratio) in [([&old, &new], ">55.0× better<"), ([&new, &old], ">55.0× worse<")] {
+        let html = first_screen(files);
+        assert!(html.contains(answer) && html.contains(ratio) && html.contains(">similar<"), "{html}");
+        assert_eq!((count(&html, "<td class=\"PASS\">"), count(&html, "<td class=\"FAIL\">")), (5, 1), "{html}");
+    }
+    let html = first_screen([&old, &unknown]);
+    let caveat = "It is worse in: throughput (2.00×). But the durability of writes is unknown.";
+    assert!(html.contains("is faster than old") && html.contains(caveat), "{html}");
+}
+
 /// Returns the page of the published fsync comparison.
 fn fsync_page() -> String {
     page(&[], &[Path::new(env!("CARGO_MANIFEST_DIR")).join("../bench-results/results/fsync.json")])

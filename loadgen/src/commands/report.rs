@@ -96,6 +96,9 @@ Examples:
   The same with explicit labels:
       loadgen report --label before=a.json,b.json --label after=c.json,d.json --html change.html
 
+  Two results of `loadgen check` in one table, with their ratios:
+      loadgen report zookeeper.json ringkeeper.json
+
   Charts only; each follows the reader's light or dark mode:
       loadgen report failover-*.json --svg-dir charts
 

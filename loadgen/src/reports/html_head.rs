@@ -14,6 +14,8 @@ thead th{white-space:normal;vertical-align:bottom;color:var(--soft);font-weight:
 tbody th,thead th:first-child{text-align:left;font-weight:600;white-space:normal;min-width:140px}\
 .top{display:flex;flex-wrap:wrap;gap:0 24px}.top figure{flex:2 1 640px}.top .narrow{flex:0 1 460px}\
 .top div{flex:1 1 320px;min-width:0}ul{margin:4px 0;padding-left:20px}body{overflow-wrap:break-word}\
+.PASS{color:var(--s2)}.SKIP{color:var(--soft)}.FAIL{background:var(--warn);color:var(--ground);font-weight:600}\
+.FAIL small{color:inherit}td.FAIL{padding-left:10px}.ratio{font-weight:600}\
 .answer{font-size:17px;font-weight:600;margin:8px 0}code{display:block;font-weight:600}\
 .warning{border-left:4px solid var(--warn);padding-left:10px;margin:8px 0;color:var(--warn)}\
 dl{display:grid;grid-template-columns:max-content 1fr;gap:2px 16px;margin:8px 0}dd{margin:0;overflow-wrap:anywhere}\

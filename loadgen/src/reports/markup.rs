@@ -9,6 +9,19 @@ pub enum Format {
     Markdown,
 }
 
+/// A cell of a table.
+pub struct Cell {
+    /// Its class in HTML, or empty.
+    pub class: &'static str,
+    pub text: String,
+}
+
+impl Cell {
+    pub fn plain(text: impl Into<String>) -> Cell {
+        Cell { class: "", text: text.into() }
+    }
+}
+
 impl Format {
     fn escape_text(self, text: &str) -> String {
         match self {
@@ -88,7 +101,13 @@ impl Format {
     /// Returns a table; nothing if there are no rows. The first column heads the rows. In a cell, text after a line
     /// break is a note to the text before it. Each row must have at least one cell.
     pub fn table(self, caption: &str, head: &[String], rows: &[Vec<String>]) -> String {
-        let cell = |text: &String| match (self, text.split_once('\n')) {
+        let rows: Vec<Vec<Cell>> = rows.iter().map(|row| row.iter().map(Cell::plain).collect()).collect();
+        self.styled_table(caption, head, &rows)
+    }
+
+    /// As [`Format::table`], with a class for each cell.
+    pub fn styled_table(self, caption: &str, head: &[String], rows: &[Vec<Cell>]) -> String {
+        let cell = |Cell { text, .. }: &Cell| match (self, text.split_once('\n')) {
             (Format::Html, Some((text, note))) => format!("{}<small>{}</small>", escape(text), escape(note)),
             (Format::Markdown, Some((text, note))) => self.escape_text(&format!("{text} ({note})")),
             (_, None) => self.escape_text(text),
@@ -97,12 +116,17 @@ impl Format {
             return String::new();
         }
         if self == Format::Markdown {
-            let row = |row: &[String]| format!("| {} |\n", row.iter().map(cell).join(" | "));
+            let row = |row: &[Cell]| format!("| {} |\n", row.iter().map(cell).join(" | "));
+            let head = head.iter().map(Cell::plain).collect_vec();
             let (rule, body) = ("|---".repeat(head.len()), rows.iter().map(|cells| row(cells)).join(""));
-            return format!("{}{}{rule}|\n{body}\n", self.paragraph("", caption).trim_start(), row(head));
+            return format!("{}{}{rule}|\n{body}\n", self.paragraph("", caption).trim_start(), row(&head));
         }
         let head = head.iter().map(|head| format!("<th scope=\"col\">{}</th>", escape(head))).join("");
-        let data_cells = |row: &[String]| row.iter().map(|text| format!("<td>{}</td>", cell(text))).join("");
+        let data_cell = |data: &Cell| match data.class {
+            "" => format!("<td>{}</td>", cell(data)),
+            class => format!("<td class=\"{class}\">{}</td>", cell(data)),
+        };
+        let data_cells = |row: &[Cell]| row.iter().map(data_cell).join("");
         let body = rows
             .iter()
             .map(|row| format!("<tr><th scope=\"row\">{}</th>{}</tr>\n", cell(&row[0]), data_cells(&row[1..])));

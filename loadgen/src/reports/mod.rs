@@ -5,6 +5,7 @@
 //! All text from a file is escaped where it becomes HTML or SVG.
 
 pub mod charts;
+mod checks;
 pub mod curve_position;
 pub mod document;
 pub mod draw;

@@ -7,7 +7,7 @@ use super::model::Conclusions;
 use super::overlap::overlap_warning;
 use super::sections::{Section, Source};
 use super::setup::{describe_setup, subtitle};
-use super::{findings, table};
+use super::{checks, findings, table};
 use crate::results::emulated_disk;
 use crate::results::verdict::RULE;
 use itertools::Itertools;
@@ -19,7 +19,7 @@ pub struct Page<'p> {
     pub title: &'p str,
     pub sources: &'p [Source],
     pub sections: &'p [Section],
-    /// Charts that span all sections. The first is shown at the top of the page.
+    /// Charts that span all sections. See [`Page::top_chart_count`].
     pub overview_charts: &'p [Chart],
     /// The charts of each section.
     pub charts: &'p [Vec<Chart>],
@@ -43,18 +43,28 @@ impl Page<'_> {
         self.conclusions.advice.as_ref().is_some_and(|advice| !advice.disks.is_empty())
     }
 
+    /// The first overview chart is shown at the top of the page, unless it would show only one of several checks.
+    fn top_chart_count(&self) -> usize {
+        usize::from(self.conclusions.checks.len() < 2)
+    }
+
     /// Returns the results without the HTML head and the description of the setup.
     pub fn body(&self, format: Format) -> String {
         let Conclusions { verdicts, findings, .. } = self.conclusions;
         let is_folded = self.has_verdicts();
         let mut text = self.first_screen(format);
+        if self.conclusions.checks.len() > 1 {
+            for (file, screen) in &self.conclusions.checks {
+                text += &format.folded_section(file, &checks::single(format, screen));
+            }
+        }
         if self.has_advice() {
             text += &format.folded_section("Verdicts", &format.list(verdicts));
         }
         text += &format.section(
             is_folded,
             "Throughput and latency",
-            &embed_charts(format, self.overview_charts.iter().skip(1)),
+            &embed_charts(format, self.overview_charts.iter().skip(self.top_chart_count())),
         );
         text += &format.section(is_folded, "Findings", &self.findings(format));
         for (section, charts) in self.sections.iter().zip(self.charts) {
@@ -88,14 +98,16 @@ impl Page<'_> {
             .chain(overlap_warning(self.sources));
         text.extend(warnings.map(|warning| format.paragraph("warning", &format!("Warning: {warning}"))));
         text.extend(advice.iter().map(|advice| format.paragraph("answer", &advice.recommendation)));
-        for (file, screen) in &self.conclusions.checks {
+        if let [(file, screen)] = &self.conclusions.checks[..] {
             text.extend((self.sources.len() > 1).then(|| format.heading(2, file)));
-            text += &table::check(format, screen);
+            text += &checks::single(format, screen);
+        } else {
+            text += &checks::compared(format, self.sources, &self.conclusions.checks);
         }
         text += &self.section_conclusions(format);
         text += format.only_html(&format!(
             "<div class=\"top\">\n{}<div>\n",
-            embed_charts(format, self.overview_charts.iter().take(1))
+            embed_charts(format, self.overview_charts.iter().take(self.top_chart_count()))
         ));
         for disk in advice.iter().flat_map(|advice| &advice.disks) {
             let items = disk.items.iter().map(|item| (&item.heading[..], &item.text[..], &item.lines[..]));

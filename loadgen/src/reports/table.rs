@@ -2,7 +2,6 @@
 
 use super::markup::Format;
 use super::sections::{Section, System};
-use crate::results::check::{INTRODUCTION, LINE_COLUMNS, SERVER_COLUMNS, Screen, Verdict};
 use crate::results::metric::{Metric, Summary, Unit, has_enough_samples};
 use crate::results::phases::{PHASE_NAMES, Phases};
 use crate::results::spread::Spread;
@@ -106,21 +105,6 @@ pub fn phases(format: Format, section: &Section) -> String {
     }
     let header = ["", "phase", "p50", "p90", "max"].map(str::to_owned);
     format.table("Phases of the write downtime, as the new leader reports them", &header, &rows)
-}
-
-/// Returns the screen of `check`, with the conclusion and the advice first.
-pub fn check(format: Format, screen: &Screen) -> String {
-    let mut text = format.paragraph("answer", &screen.conclusion);
-    let failed = screen.lines.iter().filter(|line| line.verdict == Verdict::Fail);
-    for (advice, lines) in &failed.chunk_by(|line| line.advice.as_deref().unwrap_or_default()) {
-        text += &format.paragraph("warning", &format!("FAIL: {}. {advice}", lines.map(|line| &line.name).join(", ")));
-    }
-    // The name of a line heads its row.
-    let swapped = |[verdict, name, measured, limit]: [String; 4]| vec![name, verdict, measured, limit];
-    let lines = screen.lines.iter().map(|line| swapped(line.cells())).collect_vec();
-    text += &format.table("", &swapped(LINE_COLUMNS.map(str::to_owned)), &lines);
-    let servers = screen.servers.iter().map(|row| row.cells().to_vec()).collect_vec();
-    text + &format.table(INTRODUCTION, &SERVER_COLUMNS.map(str::to_owned), &servers) + &format.list(&screen.notes)
 }
 
 #[cfg(test)]

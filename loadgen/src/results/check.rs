@@ -1,8 +1,8 @@
 //! What the screen of `check` shows. Its document stores this, so that a report shows the same.
 
-use super::metric::has_enough_samples;
+use super::metric::{Metric, Unit, has_enough_samples};
 use crate::servers::durability::{ALWAYS, OBSERVER};
-use crate::servers::version::ringkeeper_release;
+use crate::servers::version::{product, ringkeeper_release};
 use crate::units::duration;
 use itertools::Itertools;
 use loadgen_driver::times::Percentiles;
@@ -18,6 +18,19 @@ pub const LINE_COLUMNS: [&str; 4] = ["", "check", "measured", "fails if"];
 pub const ROUND_TRIP: &str = "round trip";
 pub const FSYNC: &str = "fsync";
 
+/// The keys of `failovers` in the results, which are also metrics.
+pub const FAULTS: [&str; 3] = ["crash", "freeze", "fault"];
+
+/// Returns the metrics of the results, as `--fail-if` names them.
+pub fn metrics() -> Vec<Metric> {
+    let mut metrics = Metric::numbers(&[("down", "/down"), ("throughput", "/saturation/rate")]);
+    metrics.push(Metric::sum("errors", "/errors/*"));
+    let downtime = |fault| Metric::new(fault, &format!("/failovers/{fault}/write_gap_ms/count!=0/max"), Unit::MILLIS);
+    metrics.extend(FAULTS.map(downtime));
+    metrics.extend(Metric::latencies(&[("commit", "/commit/*/all/latency_us"), ("load", "/load/all/latency_us")]));
+    metrics
+}
+
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Screen {
     pub conclusion: String,
@@ -30,6 +43,12 @@ pub struct Screen {
 }
 
 impl Screen {
+    /// Returns the products that the servers run, with their releases.
+    pub fn software(&self) -> String {
+        let products = self.servers.iter().filter_map(|row| row.version.as_deref()).map(product).unique().join(", ");
+        if products.is_empty() { "unknown software".into() } else { products }
+    }
+
     pub fn voters(&self) -> impl Iterator<Item = &ServerRow> {
         self.servers.iter().filter(|row| row.is_voter())
     }
@@ -149,13 +168,24 @@ pub struct Line {
     pub advice: Option<String>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+/// Ordered from the best to the worst.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Verdict {
     Pass,
-    Fail,
     /// There is no result to compare with the limit.
     Skip,
+    Fail,
+}
+
+impl Verdict {
+    pub fn name(self) -> &'static str {
+        match self {
+            Verdict::Pass => "PASS",
+            Verdict::Skip => "SKIP",
+            Verdict::Fail => "FAIL",
+        }
+    }
 }
 
 impl Line {
@@ -166,7 +196,7 @@ impl Line {
 
     /// Returns the texts for [`LINE_COLUMNS`].
     pub fn cells(&self) -> [String; 4] {
-        [format!("{:?}", self.verdict).to_uppercase(), self.name.clone(), self.measured.clone(), self.fails_if.clone()]
+        [self.verdict.name().into(), self.name.clone(), self.measured.clone(), self.fails_if.clone()]
     }
 }
 

@@ -13,6 +13,7 @@ use crate::arguments::credentials::{DEFAULT_SERVER, Variables};
 use crate::arguments::output::FileArgs;
 use crate::arguments::server_list::check_distinct;
 use crate::commands::command::Command;
+use crate::results::check::FAULTS;
 use crate::results::document::Document;
 use crate::results::status::Exit;
 use anyhow::Result;
@@ -31,7 +32,7 @@ impl Command for CheckArgs {
         failovers.iter().try_for_each(|(_, failover)| failover.check())?;
         let is_unmeasured =
             |metric: &&str| self.limits.covers_metric(metric) && failovers.iter().all(|(name, _)| name != metric);
-        match results::FAULTS.into_iter().find(is_unmeasured) {
+        match FAULTS.into_iter().find(is_unmeasured) {
             Some(metric) => Err(format!("--fail-if names {metric}, which these options do not measure: see --help")),
             None => Ok(()),
         }

@@ -1,16 +1,13 @@
 //! The results of `check`, as its JSON document stores them, and their metrics for `--fail-if`.
 
 use crate::commands::failover::results::FailoverResults;
-use crate::results::check::{Screen, ServerRow};
+use crate::results::check::{self, Screen, ServerRow};
 use crate::results::measured::Measured;
-use crate::results::metric::{Metric, Unit};
+use crate::results::metric::Metric;
 use crate::results::status::Status;
 use crate::results::threshold::Metrics;
 use serde::Serialize;
 use std::collections::BTreeMap;
-
-/// The keys of [`CheckResults::failovers`], which are also metrics.
-pub const FAULTS: [&str; 3] = ["crash", "freeze", "fault"];
 
 /// A measurement that did not complete is missing here: half a window would get a wrong verdict.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -41,12 +38,6 @@ impl CheckResults {
 
 impl Metrics for CheckResults {
     fn metrics() -> Vec<Metric> {
-        let mut metrics = Metric::numbers(&[("down", "/down"), ("throughput", "/saturation/rate")]);
-        metrics.push(Metric::sum("errors", "/errors/*"));
-        let downtime =
-            |fault| Metric::new(fault, &format!("/failovers/{fault}/write_gap_ms/count!=0/max"), Unit::MILLIS);
-        metrics.extend(FAULTS.map(downtime));
-        metrics.extend(Metric::latencies(&[("commit", "/commit/*/all/latency_us"), ("load", "/load/all/latency_us")]));
-        metrics
+        check::metrics()
     }
 }
