@@ -174,7 +174,12 @@ fn check(
     durability: Option<&str>,
     [rate, freeze_ms]: [f64; 2],
 ) -> PathBuf {
-    let line = |metric: &str, name: &str, verdict: &str| serde_json::json!({"metric": metric, "name": name, "verdict": verdict, "measured": "x", "fails_if": "y"});
+    let line = |metric: &str, name: &str, verdict: &str| {
+        let (measured, fails_if) = ("x", "y");
+        serde_json::json!({
+            "metric": metric, "name": name, "verdict": verdict, "measured": measured, "fails_if": fails_if
+        })
+    };
     let file = changed("zookeeper-writes64x1-1", directory, |document| {
         let mut load = document["result"].take();
         load["rate"] = rate.into();
@@ -189,7 +194,8 @@ fn check(
                 line("freeze", "freeze", if freeze_ms > 5e3 { "fail" } else { "pass" }),
             ],
             "commit": {"a": load}, "saturation": load,
-            "failovers": {"freeze": {"write_gap_ms": {"count": 1, "max": freeze_ms}, "rounds": [{"write_gap_ms": freeze_ms}]}},
+            "failovers": {"freeze": {"write_gap_ms": {"count": 1, "max": freeze_ms},
+                                     "rounds": [{"write_gap_ms": freeze_ms}]}},
         });
     });
     let named = directory.join(format!("{name}.json"));

@@ -47,11 +47,11 @@ pub fn compared(format: Format, sources: &[Source], checks: &[(String, Screen)])
         cells
     };
     let mut rows = vec![
-        row("software", &|column| Cell::plain(column.screen.software())),
-        row("durability", &|column| durability_cell(column.screen)),
+        row("software", &|column: &Column<'_>| Cell::plain(column.screen.software())),
+        row("durability", &|column: &Column<'_>| durability_cell(column.screen)),
     ];
-    let row_names = columns.iter().flat_map(|column| column.row_names()).unique();
-    rows.extend(row_names.map(|name| row(name, &|column| column.cell(name))));
+    let row_names = columns.iter().flat_map(Column::row_names).unique();
+    rows.extend(row_names.map(|name| row(name, &|column: &Column<'_>| column.cell(name))));
 
     let mut text: String = others.iter().map(|other| format.paragraph("answer", &conclusion(first, other))).collect();
     text += &(format.styled_table("", &head, &rows) + &format.paragraph("rule", CAVEAT));

@@ -7,7 +7,7 @@ pub fn ringkeeper_release(version: &str) -> Option<&str> {
     version.split_once(&format!("-{PRODUCT}-"))?.1.split(['-', ',']).next()
 }
 
-/// Returns a name such as `ZooKeeper 3.10.0`. The version of an unknown product, such as `v25.3`, stands alone.
+/// Returns a name such as `ZooKeeper 3.10.0`. An unknown product has only its release, such as `v25.3`.
 pub fn product(version: &str) -> String {
     let release = version.split(['-', ',']).next().unwrap_or(version);
     match ringkeeper_release(version) {

@@ -3,7 +3,7 @@
 use super::client::FailoverClient;
 use super::election::{self, ElectionMetrics, now_unix_us};
 use super::record::Record;
-use super::runner::FailoverRun;
+use super::runner::{FailoverRun, NoRecovery};
 use crate::faults::effect::{EffectWatch, StateBeforeFault};
 use crate::faults::fault::Fault;
 use crate::faults::task::{self, Task};
@@ -11,7 +11,6 @@ use crate::servers::role::await_leader;
 use anyhow::{Context, Error, Result};
 use loadgen_driver::engine::pool::ReconnectingSession;
 use loadgen_driver::engine::{Nanos, SECOND, nanos};
-use std::fmt;
 use std::process::Child;
 use std::sync::Once;
 use std::thread::spawn;
@@ -24,16 +23,6 @@ const DRAIN_TIMEOUT: Nanos = 5 * SECOND;
 const INJECTION_TIMEOUT: Nanos = 5 * SECOND;
 /// Time between two checks of the tasks that run alongside the clients.
 const POLL_INTERVAL: Nanos = SECOND / 200;
-
-/// The failure of a round in which some clients did not write again, with its message.
-#[derive(Debug)]
-pub struct NoRecovery(String);
-
-impl fmt::Display for NoRecovery {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
 
 pub struct FinishedRound {
     pub record: Record,

@@ -7,7 +7,6 @@ use super::fleet::Fleet;
 use super::history::WriteHistory;
 use super::recording::Recording;
 use super::results::FailoverResults;
-use super::round::NoRecovery;
 use super::summary;
 use super::verify::{self, Verification};
 use crate::arguments::server_list::{self, Server};
@@ -23,6 +22,7 @@ use loadgen_driver::engine::pool::{ReconnectingSession, SessionPool};
 use loadgen_driver::engine::{Clock, ConnectOptions, Failure, Nanos, SECOND, Stop};
 use loadgen_driver::keyspace::KeySpace;
 use loadgen_driver::random::Random;
+use std::fmt;
 use std::process::Child;
 use std::time::{Duration, SystemTime};
 
@@ -47,6 +47,16 @@ pub struct FailoverRun<'a> {
     /// loadgen's CPU time at `started_at`.
     cpu_us_at_start: f64,
     started_at: Nanos,
+}
+
+/// The failure of a round in which some clients did not write again, with its message.
+#[derive(Debug)]
+pub struct NoRecovery(pub String);
+
+impl fmt::Display for NoRecovery {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
 }
 
 impl<'a> FailoverRun<'a> {

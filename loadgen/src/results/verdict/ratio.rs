@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 /// The rule in words, for the pages that apply it.
 pub const RULE: &str = "Each ratio is an average over the repetitions, not the quotient of the medians, and has a \
                         confidence interval of at least 95 %. Variants are different if all of it is more than 5 % \
-                        away from 1, and equivalent if all of it is within 10 %. Otherwise the measurement cannot tell.";
+                        away from 1, and equivalent if all of it is within 10 %. Otherwise the measurement \
+                        cannot tell.";
 
 /// Smallest ratio that is worth acting on. The margin also keeps false alarms rare among the many ratios of a
 /// comparison.

@@ -61,7 +61,8 @@ mod tests {
     fn every_spelling_gives_the_same_values() {
         for text in [
             "zk_cnt_fsynctime\t4\nzk_sum_fsynctime\t6\nzk_proposal_count\t2\n",
-            "zk_fsynctime{quantile=\"0.5\"}\tNaN\nzk_fsynctime_count\t4.0\nzk_fsynctime_sum\t6.0\nzk_proposal_count\t2.0\n",
+            "zk_fsynctime{quantile=\"0.5\"}\tNaN\nzk_fsynctime_count\t4.0\nzk_fsynctime_sum\t6.0\n\
+             zk_proposal_count\t2.0\n",
             "# HELP fsynctime_count 9\nfsynctime_count 4\nfsynctime_sum 6.0\nproposal_count_total 2.0\n",
         ] {
             let samples = Samples::parse(text);
