@@ -25,6 +25,11 @@ fn status_names_the_leaders_stalled_disk_while_its_clients_keep_writing() {
         status.contains(&format!("next: {}: the transaction log's disk is slow", ensemble[leader].addr())),
         "{status}"
     );
+    let members = ringkeeper(&[&"members", &"-s", &ensemble.hosts()]).out;
+    assert!(
+        members.contains(&format!("next: {}: the transaction log's disk is slow", ensemble[leader].addr())),
+        "{members}"
+    );
     client.create("/b", b"", 0).unwrap();
 }
 

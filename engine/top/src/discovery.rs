@@ -33,6 +33,8 @@ pub(crate) struct Discovery {
     pub(crate) voters: Option<usize>,
     /// True if the servers did not let this caller read the configuration.
     pub(crate) is_denied: bool,
+    /// True if the caller has given the configuration, and needs each member's own address to be polled and verified.
+    is_given: bool,
 }
 
 /// A server to poll.
@@ -96,6 +98,28 @@ impl Discovery {
         discovery
     }
 
+    /// Takes the members from a configuration, and identifies the known servers that it does not list.
+    pub(crate) fn from_config(config: &str, known: &HostList, credentials: &Credentials) -> Discovery {
+        let mut discovery = Discovery { is_given: true, ..Discovery::default() };
+        discovery.set_members(config, known.hosts().next().map_or(0, |(_, port)| port), known, false);
+        let is_unlisted = |name: &String| !discovery.members.values().any(|address| is_same_address(name, address));
+        let named = in_parallel(known.names().into_iter().filter(is_unlisted), |name| {
+            let id = discovery.identify(&name, credentials, RESPONSE_TIMEOUT);
+            (name, id)
+        });
+        Discovery { named, ..discovery }
+    }
+
+    /// Queries a server for its ID with `conf`, and for a given configuration also with a session.
+    pub(crate) fn identify(&self, server: &str, credentials: &Credentials, timeout: Duration) -> Option<u64> {
+        let conf = sample::send_command(server, credentials.tls.as_ref(), "conf", timeout).ok()?;
+        parse_server_id(&conf).or_else(|| {
+            let id = if self.is_given { fetch_id_by_session(server, credentials)? } else { return None };
+            // Session IDs do not distinguish servers 0 and 255.
+            self.ids.iter().copied().find(|member| member % 255 == id % 255).or(Some(id))
+        })
+    }
+
     /// Looks up the IDs of named addresses that the configuration does not list. Without `conf`, this needs a session.
     fn identify_aliases(&mut self, credentials: &Credentials) {
         let Discovery { named, members, .. } = self;
@@ -125,8 +149,14 @@ impl Discovery {
     }
 
     /// Returns the named addresses, then those of the other members whose addresses are known. A server appears twice
-    /// if it was named by an alias that could not be matched to a member.
+    /// if it was named by an alias that could not be matched to a member. With a given configuration, the members'
+    /// addresses come first, and every alias follows.
     pub(crate) fn servers(&self) -> Vec<Target> {
+        if self.is_given {
+            let members = self.members.iter().map(|(id, address)| (address, Some(*id), false));
+            let all = members.chain(self.named.iter().map(|(name, id)| (name, *id, true)));
+            return all.map(|(address, id, is_named)| Target { address: address.clone(), id, is_named }).collect();
+        }
         let (mut seen, mut servers) = (BTreeSet::new(), Vec::new());
         for (name, id) in &self.named {
             let listed = self.members.iter().find(|(_, address)| is_same_address(name, address)).map(|(id, _)| *id);
@@ -147,11 +177,6 @@ impl Discovery {
     pub(crate) fn names(&self) -> Vec<String> {
         self.servers().into_iter().map(|server| server.address).collect()
     }
-}
-
-/// Queries a server for its ID. Returns `None` if the four-letter word `conf` fails, is not allowed, or has no ID.
-pub fn fetch_server_id(server: &str, tls: Option<&Tls>, timeout: Duration) -> Option<u64> {
-    parse_server_id(&sample::send_command(server, tls, "conf", timeout).ok()?)
 }
 
 fn parse_server_id(conf: &str) -> Option<u64> {

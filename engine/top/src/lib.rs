@@ -17,7 +17,7 @@ mod columns;
 pub mod discovery;
 pub mod health;
 pub mod hot_paths;
-mod membership;
+pub mod membership;
 pub mod model;
 pub mod namespaces;
 mod output;

@@ -1,61 +1,126 @@
 //! Polls every member of an ensemble, whichever servers were named. For a member without a usable address, the state
 //! comes from the leader's report.
 
-use crate::discovery::{Discovery, Target, fetch_server_id};
+use crate::discovery::{Credentials, Discovery, Target};
+use crate::health::Health;
 use crate::model::PollResult;
 use crate::parallel::in_parallel;
 use crate::sample::{self, Sample};
 use ringkeeper_certificates::HandshakeFailure::{Plaintext, WrongHostName};
-use ringkeeper_client::{ProbeError, Tls};
+use ringkeeper_client::{HostList, ProbeError};
 use ringkeeper_protocol::text::MemberIds;
 use std::time::Duration;
 
-/// Returns each server's name and state. With `are_inferred`, the named addresses come from a configuration file, and
-/// may be as wrong as discovered ones.
+/// A server and its state.
+#[derive(Clone, Debug)]
+pub struct Surveyed {
+    /// Its client address, or a name such as `server 3` if that is unknown.
+    pub name: String,
+    pub id: Option<u64>,
+    pub result: PollResult,
+    /// True if another server has responded at its address.
+    pub is_misrouted: bool,
+    /// False if the address comes from the configuration.
+    is_named: bool,
+}
+
+impl Surveyed {
+    /// Returns a server whose address was not named.
+    pub(crate) fn new(name: String, id: Option<u64>, result: PollResult) -> Surveyed {
+        Surveyed { name, id, result, is_misrouted: false, is_named: false }
+    }
+
+    /// Returns the client address, unless it is unknown or leads to another server.
+    pub fn address(&self) -> Option<&str> {
+        (self.name.contains(':') && !self.is_misrouted).then_some(&*self.name)
+    }
+
+    /// Returns true if the server itself has reported that it is serving.
+    fn has_sample(&self) -> bool {
+        self.result.sample().is_some_and(|sample| !sample.is_leaders_view)
+    }
+
+    /// Returns true if the server is known to be none of the `members`, which is empty if they are unknown.
+    pub(crate) fn is_outsider(&self, all: &[Surveyed], members: &[u64]) -> bool {
+        let serves = |id: &u64| all.iter().any(|server| server.id == Some(*id) && server.has_sample());
+        match (&self.result, self.id) {
+            (PollResult::Serving(sample), _) => sample.member_ids.as_ref().is_some_and(|ids| !ids.is_member()),
+            _ if !self.is_named || members.is_empty() => false,
+            (_, Some(id)) => !members.contains(&id),
+            (PollResult::Unreachable(_), None) => members.iter().all(serves),
+            (_, None) => false,
+        }
+    }
+
+    /// Returns true if an address from the configuration may not lead to its server from here.
+    fn is_unusable(&self) -> bool {
+        use PollResult::{Rejected, Unavailable, Unreachable};
+        let is_wrong_port = matches!(self.result, Unavailable(ProbeError::Foreign | ProbeError::Tls));
+        !self.is_named && (is_wrong_port || matches!(self.result, Unreachable(_) | Rejected(WrongHostName, _)))
+    }
+}
+
+/// Polls the members of a configuration and the other `known` servers, and evaluates them as `status` does.
+pub fn survey(config: &str, known: &HostList, credentials: &Credentials, timeout: Duration) -> (Vec<Surveyed>, Health) {
+    let discovery = Discovery::from_config(config, known, credentials);
+    let mut servers: Vec<Surveyed> = Vec::new();
+    for server in poll_all(&discovery, false, credentials, timeout) {
+        // A named address replaces that of the entry, unless the member serves at the latter.
+        match servers.iter().position(|earlier| earlier.id.is_some() && earlier.id == server.id) {
+            Some(at) if servers[at].has_sample() => {}
+            Some(at) => servers[at] = server,
+            None => servers.push(server),
+        }
+    }
+    let health = Health::from_membership(&servers, &discovery);
+    (servers, health)
+}
+
+/// Returns each server's state. With `are_inferred`, the named addresses come from a configuration file, and may be as
+/// wrong as discovered ones.
 pub(crate) fn poll_all(
     discovery: &Discovery,
     are_inferred: bool,
-    tls: Option<&Tls>,
+    credentials: &Credentials,
     timeout: Duration,
-) -> Vec<(String, PollResult)> {
+) -> Vec<Surveyed> {
     let mut polled = in_parallel(discovery.servers(), |target| {
-        let result = poll(&target, tls, timeout);
+        let server = poll(target, discovery, credentials, timeout);
         // From here on, an inferred address counts as a discovered one.
-        (Target { is_named: target.is_named && !are_inferred, ..target }, result)
+        Surveyed { is_named: server.is_named && !are_inferred, ..server }
     });
     // The leader may have responded before it noticed that a member hangs, so it is polled again.
-    if polled.iter().any(|(target, result)| is_unusable(target, result))
-        && let Some((leader, result)) = polled.iter_mut().find(|(_, result)| leaders_view(result).is_some())
+    if polled.iter().any(Surveyed::is_unusable)
+        && let Some(leader) = polled.iter_mut().find(|server| leaders_view(&server.result).is_some())
     {
-        *result = poll(leader, tls, timeout);
+        let target = Target { address: leader.name.clone(), id: leader.id, is_named: leader.is_named };
+        *leader = poll(target, discovery, credentials, timeout);
     }
-    match polled.iter().find_map(|(_, result)| leaders_view(result)).cloned() {
+    match polled.iter().find_map(|server| leaders_view(&server.result)).cloned() {
         Some(view) => complete_from_member_ids(polled, view),
         None => complete_from_follower_counts(polled, discovery),
     }
 }
 
 /// Polls a server. For a discovered address, also checks that the expected server responds there.
-fn poll(target: &Target, mut tls: Option<&Tls>, timeout: Duration) -> PollResult {
-    let mut result = sample::poll(&target.address, tls, timeout);
-    if target.is_named {
-        return result;
+fn poll(target: Target, discovery: &Discovery, credentials: &Credentials, timeout: Duration) -> Surveyed {
+    let Target { address: name, id, is_named } = target;
+    let result = sample::poll(&name, credentials.tls.as_ref(), timeout);
+    let mut server = Surveyed { name, id, result, is_misrouted: false, is_named };
+    let Some(id) = id.filter(|_| !is_named) else { return server };
+    // An entry may have the plaintext port of a server that also has a TLS port. No credentials are sent there.
+    let (anonymous, is_plaintext) =
+        (Credentials::default(), matches!(server.result, PollResult::Rejected(Plaintext, _)));
+    if is_plaintext {
+        server.result = sample::poll(&server.name, None, timeout);
     }
-    let Some(id) = target.id else { return result };
-    // An entry may have the plaintext port of a server that also has a TLS port. A poll sends no credentials.
-    if matches!(result, PollResult::Rejected(Plaintext, _)) {
-        tls = None;
-        result = sample::poll(&target.address, tls, timeout);
+    let identify = || discovery.identify(&server.name, if is_plaintext { &anonymous } else { credentials }, timeout);
+    let responding_id = server.result.sample().and_then(|sample| reported_id(sample).or_else(identify));
+    if let Some(other) = responding_id.filter(|other| *other != id && server.result.role() != Some("standalone")) {
+        server.result = PollResult::Unreachable(format!("this address belongs to server {other}, not server {id}"));
+        server.is_misrouted = true;
     }
-    let responding_id = result
-        .sample()
-        .and_then(|sample| reported_id(sample).or_else(|| fetch_server_id(&target.address, tls, timeout)));
-    match responding_id {
-        Some(other) if other != id && result.role() != Some("standalone") => {
-            PollResult::Unreachable(format!("this address belongs to server {other}, not server {id}"))
-        }
-        _ => result,
-    }
+    server
 }
 
 fn reported_id(sample: &Sample) -> Option<u64> {
@@ -65,13 +130,6 @@ fn reported_id(sample: &Sample) -> Option<u64> {
 /// Returns the lists of members and absent members, if the result is from a leader that reports them.
 fn leaders_view(result: &PollResult) -> Option<&MemberIds> {
     if result.role() == Some("leader") { result.sample()?.member_ids.as_ref() } else { None }
-}
-
-/// Returns true if an address from the configuration may not lead to its server from here.
-fn is_unusable(target: &Target, result: &PollResult) -> bool {
-    use PollResult::{Rejected, Unavailable, Unreachable};
-    let is_wrong_port = matches!(result, Unavailable(ProbeError::Foreign | ProbeError::Tls));
-    !target.is_named && (is_wrong_port || matches!(result, Unreachable(_) | Rejected(WrongHostName, _)))
 }
 
 /// Returns the state of a member that only the leader reports as serving. `attempt` is the result of polling it.
@@ -86,85 +144,93 @@ fn serving_per_leader(attempt: Option<&PollResult>) -> PollResult {
 }
 
 /// Adds the members without an address if the leader's `mntr` counts all members as its followers.
-fn complete_from_follower_counts(
-    polled: Vec<(Target, PollResult)>,
-    discovery: &Discovery,
-) -> Vec<(String, PollResult)> {
-    let mut counts = polled.iter().filter_map(|(_, result)| result.sample()?.followers);
+fn complete_from_follower_counts(mut servers: Vec<Surveyed>, discovery: &Discovery) -> Vec<Surveyed> {
+    let mut counts = servers.iter().filter_map(|server| server.result.sample()?.followers);
     // The counts exclude the leader itself.
     let all_follow = counts.any(|count| {
         discovery.voters == Some(count.synced as usize + 1) && count.learners + 1 == discovery.ids.len() as u64
     });
-    let listed: Option<Vec<u64>> = polled.iter().map(|(target, _)| target.id).collect();
-    let mut servers: Vec<_> = polled.into_iter().map(|(target, result)| (target.address, result)).collect();
+    let listed: Option<Vec<u64>> = servers.iter().map(|server| server.id).collect();
     // A polled server with an unknown ID could be any member, so none is added then.
     if all_follow && let Some(listed) = listed {
         let unlisted = discovery.ids.iter().filter(|id| !listed.contains(id));
-        servers.extend(unlisted.map(|id| (format!("server {id}"), serving_per_leader(None))));
+        servers.extend(unlisted.map(|id| Surveyed::new(format!("server {id}"), Some(*id), serving_per_leader(None))));
     }
     servers
 }
 
 /// Completes the results with the leader's lists of members and absent members.
-fn complete_from_member_ids(polled: Vec<(Target, PollResult)>, view: MemberIds) -> Vec<(String, PollResult)> {
+fn complete_from_member_ids(polled: Vec<Surveyed>, view: MemberIds) -> Vec<Surveyed> {
     let MemberIds { members, absent, .. } = view;
     let mut servers = Vec::new();
     // Members that no polled address has been matched to.
     let mut unlisted = members;
     // Named servers whose IDs are unknown count as members.
     let (mut unknown, mut unknown_down) = (0, 0);
-    for (target, mut result) in polled {
-        match result.sample().and_then(reported_id).or(target.id).and_then(|id| u8::try_from(id).ok()) {
+    for mut server in polled {
+        server.id = server.result.sample().and_then(reported_id).or(server.id);
+        match server.id.and_then(|id| u8::try_from(id).ok()) {
             Some(id) => {
-                if is_unusable(&target, &result) && unlisted.contains(&id) && !absent.contains(&id) {
-                    result = serving_per_leader(Some(&result));
+                if server.is_unusable() && unlisted.contains(&id) && !absent.contains(&id) {
+                    server.result = serving_per_leader(Some(&server.result));
                 }
                 unlisted.retain(|other| *other != id);
             }
             // All members follow the leader, so this address is merely wrong.
-            None if is_unusable(&target, &result) && absent.is_empty() => continue,
+            None if server.is_unusable() && absent.is_empty() => continue,
             None => {
                 unknown += 1;
-                unknown_down += usize::from(!matches!(result.role(), Some("follower" | "observer")));
+                unknown_down += usize::from(!matches!(server.result.role(), Some("follower" | "observer")));
             }
         }
-        servers.push((target.address, result));
+        servers.push(server);
     }
     // Each server with an unknown ID accounts for one unlisted member, and the remaining members get a row each.
     let (down, up): (Vec<u8>, Vec<u8>) = unlisted.iter().partition(|id| absent.contains(id));
     let matched_down = unknown_down.min(down.len());
     let matched_up = unknown - matched_down;
-    for name in unmatched_names(&up, matched_up) {
-        servers.push((name, serving_per_leader(None)));
-    }
-    for name in unmatched_names(&down, matched_down) {
-        servers.push((name, PollResult::Unreachable("it does not follow the leader, or has not caught up".to_owned())));
-    }
+    let missing = PollResult::Unreachable("it does not follow the leader, or has not caught up".to_owned());
+    servers.extend(unmatched(&up, matched_up, &serving_per_leader(None)));
+    servers.extend(unmatched(&down, matched_down, &missing));
     servers
 }
 
-/// Returns a row name for each member in `ids` that has no row yet. If `matched` of them already have one, it is
-/// unknown which, so each name lists all candidates.
-fn unmatched_names(ids: &[u8], matched: usize) -> Vec<String> {
+/// Returns a row for each member in `ids` that has none yet. If `matched` of them already have one, it is unknown
+/// which, so each name lists all candidates.
+fn unmatched(ids: &[u8], matched: usize, result: &PollResult) -> Vec<Surveyed> {
+    let row = |name, id| Surveyed::new(name, id, result.clone());
     if matched == 0 {
-        return ids.iter().map(|id| format!("server {id}")).collect();
+        return ids.iter().map(|id| row(format!("server {id}"), Some(u64::from(*id)))).collect();
     }
     let candidates: Vec<String> = ids.iter().map(u8::to_string).collect();
-    vec![format!("one of servers {}", candidates.join(" ")); ids.len().saturating_sub(matched)]
+    vec![row(format!("one of servers {}", candidates.join(" ")), None); ids.len().saturating_sub(matched)]
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn server((id, is_named): (Option<u64>, bool), result: PollResult) -> Surveyed {
+        Surveyed { is_named, ..Surveyed::new("zk".to_owned(), id, result) }
+    }
+
+    #[test]
+    fn a_named_address_is_an_outsider_only_if_it_can_be_no_member() {
+        let all = [server((Some(1), true), PollResult::Serving(Box::default()))];
+        let is_outsider =
+            |target, members: &[u64]| server(target, PollResult::Unreachable(String::new())).is_outsider(&all, members);
+        assert!(is_outsider((None, true), &[1]) && is_outsider((Some(3), true), &[1, 2]));
+        assert!(!is_outsider((None, true), &[1, 2]) && !is_outsider((Some(2), true), &[1, 2]));
+        assert!(!is_outsider((None, true), &[]) && !is_outsider((None, false), &[1]));
+    }
+
     /// Returns the servers other than the leader, which is server 1 of 5. Those that are down have a `!`.
     fn others(absent: &[u8], unreachable: &[(Option<u64>, bool)]) -> String {
         let view = MemberIds { server_id: 1, members: vec![1, 2, 3, 4, 5], absent: absent.to_vec() };
         let leader = Sample { role: Some("leader".to_owned()), member_ids: Some(view.clone()), ..Sample::default() };
-        let target = |(id, is_named)| Target { address: "zk".to_owned(), id, is_named };
-        let mut polled = vec![(target((None, true)), PollResult::Serving(Box::new(leader)))];
-        polled.extend(unreachable.iter().map(|server| (target(*server), PollResult::Unreachable(String::new()))));
-        let shown = |(name, result): (String, PollResult)| name + if result.sample().is_some() { "" } else { "!" };
+        let mut polled = vec![server((None, true), PollResult::Serving(Box::new(leader)))];
+        polled.extend(unreachable.iter().map(|target| server(*target, PollResult::Unreachable(String::new()))));
+        let shown = |Surveyed { name, result, .. }| name + if result.sample().is_some() { "" } else { "!" };
         complete_from_member_ids(polled, view).into_iter().skip(1).map(shown).collect::<Vec<_>>().join(", ")
     }
 

@@ -6,6 +6,7 @@ mod poll_result;
 pub use poll_result::PollResult;
 
 use crate::clients::Clients;
+use crate::health;
 use crate::hot_paths::HotPaths;
 use crate::namespaces::Namespaces;
 use crate::sample::Sample;
@@ -15,9 +16,6 @@ use std::time::Duration;
 
 /// Number of intervals in the history of the transaction rate.
 const HISTORY_LEN: usize = 400;
-
-/// A larger difference from the clocks of most servers is reported.
-pub(crate) const MAX_CLOCK_SKEW_MS: i64 = 1_000;
 
 /// The servers, with their last two poll results.
 #[derive(Clone, Debug, Default)]
@@ -92,9 +90,8 @@ pub struct Summary {
     /// Requests per second, summed over the servers whose rate is known.
     pub request_rate: f64,
     pub connections: u64,
-    /// The server with the largest clock skew, and its offset in milliseconds; `None` if no server reports more than a
-    /// second.
-    pub clock_skew: Option<(String, i64)>,
+    /// What is wrong with each server that is serving, in the words of `status`.
+    pub warnings: Vec<String>,
 }
 
 impl Model {
@@ -171,11 +168,7 @@ impl Model {
             transaction_rate: leader.and_then(Server::transaction_rate),
             request_rate: rows.iter().filter_map(|row| row.request_rate).sum(),
             connections: rows.iter().filter_map(|row| row.sample.as_ref()?.connections).sum(),
-            clock_skew: rows
-                .iter()
-                .filter_map(|row| Some((row.server.clone(), row.sample.as_ref()?.clock_ms?)))
-                .filter(|(_, ms)| ms.abs() > MAX_CLOCK_SKEW_MS)
-                .max_by_key(|(_, ms)| ms.abs()),
+            warnings: rows.iter().filter_map(|row| health::warning(&row.server, row.sample.as_ref()?)).collect(),
         }
     }
 

@@ -12,11 +12,6 @@ const MAX_CLIENTS: usize = 10;
 /// Largest number of top-level znodes printed.
 const MAX_NAMESPACES: usize = 10;
 
-fn format_clock_skew((server, ms): &(String, i64)) -> String {
-    let side = if *ms > 0 { "ahead" } else { "behind" };
-    format!("; the clock of {server} is {:.0} s {side}", ms.unsigned_abs() as f64 / 1_000.0)
-}
-
 /// Returns two lines about the ensemble: its servers and leader, then its load.
 pub(crate) fn headlines(summary: &Summary) -> [String; 2] {
     let leader = match &summary.leader {
@@ -29,11 +24,10 @@ pub(crate) fn headlines(summary: &Summary) -> [String; 2] {
     [
         format!("{} of {} servers serving, {leader}{epoch}", summary.serving, summary.servers),
         format!(
-            "{} txn/s, {} req/s, {} connections{}",
+            "{} txn/s, {} req/s, {} connections",
             summary.transaction_rate.map_or_else(|| "-".to_owned(), columns::format_rate),
             columns::format_rate(summary.request_rate),
             summary.connections,
-            summary.clock_skew.as_ref().map_or_else(String::new, format_clock_skew)
         ),
     ]
 }
@@ -41,7 +35,8 @@ pub(crate) fn headlines(summary: &Summary) -> [String; 2] {
 /// Returns the view as text.
 pub(crate) fn text(model: &Model) -> String {
     let rows = model.rows();
-    let mut text = headlines(&model.summary()).join("\n") + "\n";
+    let summary = model.summary();
+    let mut text = headlines(&summary).join("\n") + "\n";
     // The first line has the titles, and so belongs to no row.
     for (at, cells) in columns::table(&rows, None).iter().enumerate() {
         text += &(columns::line(cells, at.checked_sub(1).and_then(|at| rows.get(at))) + "\n");
@@ -49,6 +44,11 @@ pub(crate) fn text(model: &Model) -> String {
     text.extend(model.clients().lines(MAX_CLIENTS).into_iter().map(|line| line + "\n"));
     text.extend(model.hot().iter().flat_map(|hot| hot.lines(MAX_PATHS)).map(|line| line + "\n"));
     text.extend(model.namespaces().lines(MAX_NAMESPACES).into_iter().map(|line| line + "\n"));
+    for row in &rows {
+        let notes = row.sample.iter().flat_map(|sample| &sample.notes);
+        text.extend(notes.map(|note| format!("note: {}: {note}\n", row.server)));
+    }
+    text.extend(summary.warnings.iter().map(|warning| format!("warning: {warning}\n")));
     escape_controls_in_lines(&text).into_owned()
 }
 
@@ -62,6 +62,7 @@ pub(crate) fn json(model: &Model) -> Value {
         "transactionsPerSecond": summary.transaction_rate,
         "requestsPerSecond": summary.request_rate,
         "connections": summary.connections,
+        "warnings": summary.warnings,
         "busiestClients": model.clients().json(MAX_CLIENTS),
         "hottestPaths": model.hot().map(|hot| hot.json(MAX_PATHS)),
         "largestNamespaces": model.namespaces().json(MAX_NAMESPACES),
@@ -93,7 +94,7 @@ fn server_json(row: &Row) -> Value {
             "memoryLimitBytes": sample.memory_usage.map(|memory_usage| memory_usage.limit),
             "memoryShort": sample.memory_usage.map(|memory_usage| memory_usage.short),
             "openFileDescriptors": sample.descriptors, "uptimeMs": sample.uptime_ms,
-            "clockDifferenceMs": sample.clock_ms,
+            "clockDifferenceMs": sample.clock_ms, "notes": sample.notes,
             "learners": sample.followers.map(|followers| followers.learners),
             "syncedFollowers": sample.followers.map(|followers| followers.synced),
         });
@@ -120,8 +121,8 @@ mod tests {
         );
         assert!(text.contains("READS/S WRITES/S  HOTTEST PATH\n   2500      0.8  /app/config\n"), "{text}");
         assert!(text.contains("one core)\n  50.0%        6  10.0.0.7\n"), "{text}");
-        assert!(text.ends_with("TOP-LEVEL ZNODE\n    100      1.0          7    900B  /app\n"), "{text}");
-        assert_eq!(text.lines().count(), 12);
+        assert!(text.contains("TOP-LEVEL ZNODE\n    100      1.0          7    900B  /app\nwarning: zk1"), "{text}");
+        assert_eq!(text.lines().count(), 13);
     }
 
     #[test]

@@ -12,6 +12,7 @@ use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Paragraph, Sparkline};
 use ringkeeper_base::units::bytes_compact as bytes;
+use ringkeeper_protocol::text::escape_controls;
 
 /// The user's choices in the view.
 #[derive(Clone, Copy, Debug, Default)]
@@ -33,6 +34,8 @@ const MIN_GRAPH_HEIGHT: u16 = 3;
 /// Largest height of the transaction history in lines.
 const MAX_GRAPH_HEIGHT: u16 = 10;
 
+/// Largest number of servers whose warnings are shown.
+const MAX_WARNINGS: usize = 3;
 /// Largest number of hottest paths shown.
 const MAX_PATHS: usize = 10;
 /// Largest number of busiest clients shown.
@@ -46,10 +49,14 @@ pub(crate) fn draw(frame: &mut Frame<'_>, model: &Model, view_state: &ViewState)
     let clients = ranking_lines(&model.clients(), MAX_CLIENTS);
     let namespaces = ranking_lines(&model.namespaces(), MAX_NAMESPACES);
     let lines = |n: usize| u16::try_from(n).unwrap_or(u16::MAX);
+    let warning = |text: &String| Line::styled(format!("warning: {}", escape_controls(text)), alarm_style(view_state));
+    let warnings: Vec<Line<'_>> = model.summary().warnings.iter().take(MAX_WARNINGS).map(warning).collect();
     // The titles and an empty line add two lines to the table.
     let table_height = lines(rows.len() + 2);
     let remaining =
         frame.area().height.saturating_sub(HEADLINE_HEIGHT + DETAILS_HEIGHT + KEYS_HEIGHT).saturating_sub(table_height);
+    let warnings_height = lines(warnings.len()).min(remaining);
+    let remaining = remaining - warnings_height;
     // The lists share the remaining lines equally; odd lines go to the paths.
     let lists = if namespaces.is_empty() { 2 } else { 3 };
     let height = |list: &[Line<'_>]| if list.is_empty() { 0 } else { lines(list.len() + 1).min(remaining / lists) };
@@ -66,9 +73,10 @@ pub(crate) fn draw(frame: &mut Frame<'_>, model: &Model, view_state: &ViewState)
         Constraint::Length(history_height),
         // Remaining lines stay empty, above the keys.
         Constraint::Min(0),
+        Constraint::Length(warnings_height),
         Constraint::Length(KEYS_HEIGHT),
     ];
-    let [headlines, servers, detail, paths_area, clients_area, namespaces_area, history, _, keys] =
+    let [headlines, servers, detail, paths_area, clients_area, namespaces_area, history, _, warnings_area, keys] =
         Layout::vertical(constraints).areas(frame.area());
     frame.render_widget(headline(model, view_state), headlines);
     frame.render_widget(server_table(&rows, servers, view_state), servers);
@@ -80,6 +88,7 @@ pub(crate) fn draw(frame: &mut Frame<'_>, model: &Model, view_state: &ViewState)
         frame.render_widget(Paragraph::new(list), Rect { height: area.height.saturating_sub(1), ..area });
     }
     draw_history(frame, model, history, view_state);
+    frame.render_widget(Paragraph::new(warnings), warnings_area);
     frame.render_widget(Paragraph::new("q quit   ↑ ↓ select server   space pause"), keys);
 }
 
@@ -95,7 +104,7 @@ fn ranking_lines<T: Entry>(ranking: &Ranking<T>, limit: usize) -> Vec<Line<'stat
 fn headline(model: &Model, view_state: &ViewState) -> Paragraph<'static> {
     let summary = model.summary();
     let title = if view_state.paused { "ringkeeper top (paused)" } else { "ringkeeper top" };
-    let is_healthy = summary.serving == summary.servers && summary.leader.is_some();
+    let is_healthy = summary.serving == summary.servers && summary.leader.is_some() && summary.warnings.is_empty();
     let style = if is_healthy { Style::new() } else { alarm_style(view_state) };
     let [servers, load] = output::headlines(&summary);
     let title = Span::styled(title, Style::new().add_modifier(Modifier::BOLD));
@@ -263,11 +272,14 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn clock_skew_is_shown_in_the_headlines() {
-        let mut summary = ensemble().summary();
-        assert_eq!(summary.clock_skew, None);
-        summary.clock_skew = Some(("zk2:2181".into(), -3_600_000));
-        assert!(output::headlines(&summary)[1].ends_with("connections; the clock of zk2:2181 is 3600 s behind"));
+    fn the_servers_warnings_and_clock_skew_are_shown() {
+        let mut model = ensemble();
+        let slow = Sample { warnings: vec!["slow disk".to_owned()], ..Sample::default() };
+        for (at, sample) in [(0, slow), (1, Sample { clock_ms: Some(-3_600_000), ..Sample::default() })] {
+            model.record(at, Duration::from_secs(3), PollResult::Serving(Box::new(sample)));
+        }
+        let expected = "warning: zk1.example.com:2181: slow disk\nwarning: synchronize the clock of zk2.example.com";
+        assert!(output::text(&model).contains(expected), "{}", output::text(&model));
     }
 
     #[test]
@@ -283,6 +295,7 @@ pub(crate) mod tests {
         assert_eq!(lines[13..15], ["READS/S WRITES/S  HOTTEST PATH", "   2500      0.8  /app/config"], "{screen}");
         assert!(lines[16].contains("BUSIEST CLIENT") && lines[17] == "  50.0%        6  10.0.0.7", "{screen}");
         assert!(lines[20].split_whitespace().eq(["100", "1.0", "7", "900B", "/app"]), "{screen}");
+        assert!(lines[22].starts_with("warning: zk1.example.com:2181 is under memory pressure"), "{screen}");
         assert!(lines[23].starts_with("q quit"), "{screen}");
     }
 

@@ -67,6 +67,15 @@ fn members_are_listed_added_replaced_and_removed() {
     let shrunk = json_object(&[&"members", &"-s", &one, &"remove", &"4"]);
     assert_eq!(ids(&shrunk), [2, 3, 5], "{shrunk}");
 
+    // The address of a removed server that has stopped is not taken for a member that is down.
+    let with_removed = format!("{one},{}", ensemble[0].addr());
+    for command in ["status", "members"] {
+        wait_until("the address is called no member", || {
+            let out = ringkeeper(&[&command, &"-s", &with_removed]).out;
+            out.contains(&format!("next: {} is not a member", ensemble[0].addr())) && !out.contains("next: start")
+        });
+    }
+
     // Monitoring follows, and the audit log has who did it.
     let version = format!("version={}\n", shrunk["version"].as_str().unwrap());
     wait_until("all servers show the new members", || {

@@ -4,10 +4,14 @@ use super::summary::{
     count_running, has_no_leader, is_bootstrapping, is_quorum_lost, names_with_role, reaches_all_voters,
 };
 use crate::discovery::is_same_address;
-use crate::model::{MAX_CLOCK_SKEW_MS, PollResult};
+use crate::model::PollResult;
+use crate::sample::Sample;
 use ringkeeper_client::ProbeError;
 use ringkeeper_protocol::text::{Cause, DIVERGENCE_ADVICE, NotServing};
 use std::collections::HashSet;
+
+/// A larger difference from the clocks of most servers is reported.
+const MAX_CLOCK_SKEW_MS: i64 = 1_000;
 
 /// Returns the next steps for an ensemble. Those for a possible split brain come first.
 pub(super) fn next_steps(servers: &[(String, PollResult)]) -> Vec<String> {
@@ -91,18 +95,25 @@ fn quorum_recovery_steps(servers: &[(String, PollResult)]) -> Vec<String> {
     steps
 }
 
+/// Returns what is wrong with a server that is serving, with advice.
+pub(crate) fn warning(name: &str, sample: &Sample) -> Option<String> {
+    if !sample.warnings.is_empty() {
+        return Some(format!("{name}: {}", sample.warnings.join("; ")));
+    }
+    // Earlier releases report only the metrics, without warnings.
+    if sample.memory_usage.is_some_and(|memory_usage| memory_usage.short) {
+        return Some(format!(
+            "{name} is under memory pressure: delete znodes, or give it more memory (memory.limit.bytes)"
+        ));
+    }
+    let ms = sample.clock_ms.filter(|ms| ms.abs() > MAX_CLOCK_SKEW_MS)?;
+    Some(format!("synchronize the clock of {name}: it differs from most other servers by {ms} ms"))
+}
+
 /// Returns the next step for one server, if anything is wrong with it.
 pub fn next_step(name: &str, result: &PollResult) -> Option<String> {
     Some(match result {
-        PollResult::Serving(sample) if !sample.warnings.is_empty() => format!("{name}: {}", sample.warnings.join("; ")),
-        // Earlier releases report only the metrics, without warnings.
-        PollResult::Serving(sample) if sample.memory_usage.is_some_and(|memory_usage| memory_usage.short) => {
-            format!("{name} is under memory pressure: delete znodes, or give it more memory (memory.limit.bytes)")
-        }
-        PollResult::Serving(sample) => {
-            let ms = sample.clock_ms.filter(|ms| ms.abs() > MAX_CLOCK_SKEW_MS)?;
-            format!("synchronize the clock of {name}: it differs from most other servers by {ms} ms")
-        }
+        PollResult::Serving(sample) => warning(name, sample)?,
         PollResult::Unavailable(ProbeError::NotServing(reason)) => match NotServing::parse(reason) {
             NotServing::DiskFull => format!("free up disk space on {name}; the server then resumes automatically"),
             NotServing::Diverged(_) => format!("{name} has diverged: {DIVERGENCE_ADVICE}"),

@@ -8,7 +8,7 @@ use std::fmt::Write;
 
 impl Health {
     /// Returns what needs attention soon, but does not affect the health.
-    pub(super) fn notes(&self) -> Vec<String> {
+    pub fn notes(&self) -> Vec<String> {
         let serving = self.servers.iter().filter_map(|(name, result)| Some((name, result.sample()?)));
         let server_notes =
             serving.flat_map(|(name, sample)| sample.notes.iter().map(move |note| format!("{name}: {note}")));
@@ -35,13 +35,14 @@ impl Health {
             text += "upgrade: not finalized, so a downgrade is possible; `ringkeeper members finalize`, as the \
                      super user, enables the new formats\n";
         }
-        for note in self.notes() {
-            let _ = writeln!(text, "note: {note}");
-        }
-        for step in &self.next {
-            let _ = writeln!(text, "next: {step}");
-        }
+        text += &self.advice();
         escape_controls_in_lines(&text).into_owned()
+    }
+
+    /// Returns a line for each note and each next step. Control characters are not escaped.
+    pub fn advice(&self) -> String {
+        let notes = self.notes().into_iter().map(|note| format!("note: {note}\n"));
+        notes.chain(self.next.iter().map(|step| format!("next: {step}\n"))).collect()
     }
 
     /// Formats the health for scripts. Keys and values are a released interface, in which `well` means healthy.

@@ -5,10 +5,11 @@ mod format;
 mod summary;
 
 pub use advice::next_step;
+pub(crate) use advice::warning;
 pub use format::state;
 
 use crate::discovery::{Credentials, Discovery};
-use crate::membership;
+use crate::membership::{self, Surveyed};
 use crate::model::PollResult;
 use crate::parallel::in_parallel;
 use crate::sample::{self, Sample};
@@ -68,10 +69,8 @@ pub fn check(servers: &HostList, scope: Scope, credentials: &Credentials, timeou
         return Health::from_results(in_parallel(servers.names(), poll));
     }
     let discovery = Discovery::run(servers, credentials);
-    Health::from_membership(
-        membership::poll_all(&discovery, scope == Scope::AllMembersByInference, tls, timeout),
-        &discovery,
-    )
+    let servers = membership::poll_all(&discovery, scope == Scope::AllMembersByInference, credentials, timeout);
+    Health::from_membership(&servers, &discovery)
 }
 
 impl Health {
@@ -98,17 +97,24 @@ impl Health {
     }
 
     /// As [`Health::from_results`], but the summary counts only members, and missing voters are reported.
-    fn from_membership(servers: Vec<(String, PollResult)>, discovery: &Discovery) -> Health {
-        let mut members: Vec<_> = servers.iter().filter(|(_, result)| may_be_member(result)).cloned().collect();
+    pub(crate) fn from_membership(surveyed: &[Surveyed], discovery: &Discovery) -> Health {
+        let row = |server: &Surveyed| (server.name.clone(), server.result.clone());
+        let (outsiders, members): (Vec<&Surveyed>, Vec<&Surveyed>) =
+            surveyed.iter().partition(|server| server.is_outsider(surveyed, &discovery.ids));
+        let servers: Vec<_> = surveyed.iter().map(row).collect();
+        let mut members: Vec<_> = members.into_iter().map(row).collect();
         // If only non-members were polled, the summary describes those.
         if members.is_empty() {
             members.clone_from(&servers);
         }
         let step = incomplete_list_step(&members, discovery);
         let mut health = Health::evaluate(members, step);
-        for (name, _) in servers.iter().filter(|(_, result)| !may_be_member(result)) {
-            let step = format!("{name} follows without being a member: run `ringkeeper members add`, or stop it");
-            health.next.push(step);
+        for Surveyed { name, result, .. } in outsiders {
+            health.next.push(if result.sample().is_some() {
+                format!("{name} follows without being a member: run `ringkeeper members add`, or stop it")
+            } else {
+                format!("{name} is not a member: remove it from your list, or add it with `ringkeeper members add`")
+            });
         }
         // A leader that runs ZooKeeper or an earlier release does not name absent members, but counts its followers.
         let synced_voters = health.samples().find_map(|sample| Some(sample.followers?.synced + 1));
@@ -136,11 +142,6 @@ impl Health {
 
 fn member_ids(result: &PollResult) -> Option<&MemberIds> {
     result.sample()?.member_ids.as_ref()
-}
-
-/// Returns true unless the server itself reports that it is not a member.
-fn may_be_member(result: &PollResult) -> bool {
-    member_ids(result).is_none_or(MemberIds::is_member)
 }
 
 /// Returns true if the list consists of a leader and nothing else.
@@ -189,6 +190,10 @@ mod tests {
         )
     }
 
+    fn surveyed(results: &[PollResult]) -> Vec<Surveyed> {
+        health_of(results).servers.into_iter().map(|(name, result)| Surveyed::new(name, None, result)).collect()
+    }
+
     #[test]
     fn advice_suggests_a_moved_server_if_the_leader_has_all_followers() {
         let advice = |learners| {
@@ -208,8 +213,8 @@ mod tests {
         {
             let mut discovery = Discovery::default();
             (discovery.voters, discovery.is_denied) = (voters, is_denied);
-            let servers = health_of(&[serving_as("leader"), serving_as("follower")]).servers;
-            let notes = Health::from_membership(servers, &discovery).notes().concat();
+            let servers = surveyed(&[serving_as("leader"), serving_as("follower")]);
+            let notes = Health::from_membership(&servers, &discovery).notes().concat();
             assert!(note.map_or(notes.is_empty(), |note| notes.contains(note)), "{notes}");
         }
     }
@@ -222,8 +227,8 @@ mod tests {
         for (voters, status) in [(2, HealthStatus::Healthy), (3, HealthStatus::Impaired)] {
             let mut discovery = Discovery::default();
             discovery.voters = Some(voters);
-            let servers = health_of(&[leader.clone(), serving_as("follower")]).servers;
-            assert_eq!(Health::from_membership(servers, &discovery).status, status);
+            let servers = surveyed(&[leader.clone(), serving_as("follower")]);
+            assert_eq!(Health::from_membership(&servers, &discovery).status, status);
         }
     }
 

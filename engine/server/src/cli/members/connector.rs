@@ -5,7 +5,7 @@ use ringkeeper_client::{Client, Error, HostList, Login, Options, Tls};
 use ringkeeper_config::secret::Secret;
 use ringkeeper_net::HandshakeFailure;
 use ringkeeper_top::model::PollResult;
-use ringkeeper_top::{discovery, health, sample};
+use ringkeeper_top::{health, sample};
 use std::time::Duration;
 
 /// Session timeout to request. A session lives for one command.
@@ -96,13 +96,6 @@ impl Connector {
         let client = Client::open(options, |_| ());
         client.wait_connected(self.timeout)?;
         Ok(client)
-    }
-
-    /// Returns the ID of the server that listens on an address; `None` if it allows neither `conf` nor a session.
-    pub(super) fn query_server_id(&self, address: &str) -> Option<u8> {
-        let by_conf =
-            discovery::fetch_server_id(address, self.tls.as_ref(), self.timeout).and_then(|id| u8::try_from(id).ok());
-        by_conf.or_else(|| self.connect_with_fallback(address).ok().map(|client| session_server_id(&client)))
     }
 
     /// Polls a server's status. Falls back to plaintext if the port does not accept TLS.

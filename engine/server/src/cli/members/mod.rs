@@ -157,7 +157,8 @@ fn build_connector(arguments: &Arguments) -> Result<Connector, String> {
 
 fn list(connector: &Connector) -> Result<Report, String> {
     let client: Client = connector.connect_with_diagnosis()?;
-    Ok(Report { survey: Survey::collect(connector, &fetch_config(&client)?), ..Report::default() })
+    let mut survey = Survey::collect(connector, &fetch_config(&client)?);
+    Ok(Report { health: survey.health.take(), survey, ..Report::default() })
 }
 
 /// Repeats an attempt while `is_pending` holds for its result. `connector.timeout` is checked only after each attempt;

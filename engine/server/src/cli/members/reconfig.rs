@@ -37,7 +37,7 @@ pub(super) fn change_members(connector: &Connector, requested: RequestedChange, 
     let survey: Survey =
         retry_while(connector, || Survey::collect(connector, &committed), |survey| survey.leader().is_none());
     let undo = undo_commands(&before, &survey.members_by_id());
-    Ok(Report { survey, undo, remaining_servers, connections: None })
+    Ok(Report { survey, undo, remaining_servers, ..Report::default() })
 }
 
 /// Lets the joining servers catch up. Other rejections do not matter: a leader that does not know the request admits

@@ -4,6 +4,7 @@ use super::server::Server;
 use super::survey::Survey;
 use ringkeeper_connect::{ConnectionArgs, Servers};
 use ringkeeper_core::text::escape_controls_in_lines;
+use ringkeeper_top::health::Health;
 use serde_json::{Value, json};
 
 /// Output of the command.
@@ -17,6 +18,8 @@ pub(super) struct Report {
     pub(super) remaining_servers: Option<String>,
     /// Number of connections of each server, if the command is about them.
     pub(super) connections: Option<String>,
+    /// Notes and next steps. Only a listing has them: right after a change, they would be about its passing states.
+    pub(super) health: Option<Health>,
 }
 
 impl Report {
@@ -29,6 +32,7 @@ impl Report {
         };
         let file_flags: Vec<String> = connection.credentials.file_flags();
         let mut text: String = format_table(&self.survey);
+        text.extend(self.health.iter().map(Health::advice));
         text.extend(self.connections.iter().map(|connections| format!("connections {connections}\n")));
         if !self.undo.is_empty() && connection.credentials.auth.is_some() {
             text += "note: to undo this, pass --auth again, or set RINGKEEPER_AUTH\n";
@@ -46,6 +50,10 @@ impl Report {
         let mut object = survey_json(&self.survey);
         if !self.undo.is_empty() {
             object["undo"] = json!(self.undo);
+        }
+        if let Some(health) = &self.health {
+            object["notes"] = json!(health.notes());
+            object["next"] = json!(health.next);
         }
         format!("{object}\n")
     }

@@ -7,17 +7,16 @@ use ringkeeper_top::model::PollResult;
 use ringkeeper_top::sample::Sample;
 
 /// A server, and the result of polling it.
-#[derive(Default)]
 pub(super) struct Server {
     pub(super) id: u8,
-    /// `None`: the server follows without being a member.
+    /// `None`: the server is not a member.
     pub(super) member: Option<Member>,
     /// Address for clients, as far as it is known.
     pub(super) address: Option<String>,
-    /// `None` if the address is unknown, or reaches a different server.
+    /// `None` if the address is unknown, and the leader does not report on the server.
     pub(super) poll_result: Option<PollResult>,
-    /// Set if a different server responded at this server's client address.
-    pub(super) responder_id: Option<u8>,
+    /// True if a different server responded at this server's client address.
+    pub(super) is_misrouted: bool,
 }
 
 impl Server {
@@ -41,10 +40,14 @@ impl Server {
             || self.poll_result.as_ref().and_then(PollResult::cause) == Some(Cause::LeaderOnly)
     }
 
-    /// Returns true if the server leads, is serving as follower or observer, or has no poll result. A server that
-    /// cannot be polled is assumed to be running.
+    /// Returns true if the server leads or follows. One that has no usable address is assumed to be running.
     pub(super) fn counts_for_quorum(&self) -> bool {
-        self.poll_result.is_none() || self.is_leader() || matches!(self.role(), Some("follower" | "observer"))
+        let follows = self.is_leaders_view() || matches!(self.role(), Some("follower" | "observer"));
+        follows || self.is_leader() || self.poll_result.is_none() || self.is_misrouted
+    }
+
+    fn is_leaders_view(&self) -> bool {
+        self.sample().is_some_and(|sample| sample.is_leaders_view)
     }
 
     pub(super) fn configured_role(&self) -> Option<&'static str> {
@@ -54,19 +57,21 @@ impl Server {
     /// Returns the state for the JSON output.
     pub(super) fn state(&self) -> String {
         match &self.poll_result {
-            None => match self.responder_id {
-                Some(other) => format!("unknown: from this machine, its client address reaches server {other}"),
-                None => "unknown: its entry has no client port".to_owned(),
-            },
+            None => "unknown: its entry has no client port".to_owned(),
             Some(PollResult::Serving(_)) if self.member.is_none() => "follows without being a member".to_owned(),
             Some(PollResult::Serving(_)) => "serves".to_owned(),
+            Some(poll_result) if self.member.is_none() => format!("not a member; {}", health::state(poll_result)),
             Some(poll_result) => health::state(poll_result),
         }
     }
 
     /// Returns the state for the table. JSON keeps the value `serves`, on which scripts depend.
     pub(super) fn display_state(&self) -> String {
-        if self.sample().is_some() && self.member.is_some() { "serving".to_owned() } else { self.state() }
+        match &self.poll_result {
+            Some(poll_result) if self.is_leaders_view() => health::state(poll_result),
+            Some(PollResult::Serving(_)) if self.member.is_some() => "serving".to_owned(),
+            _ => self.state(),
+        }
     }
 
     /// Returns the Ringkeeper release in the server's version string, or the whole string if it names none.

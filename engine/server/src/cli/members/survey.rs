@@ -1,16 +1,17 @@
 //! The polled state of all servers of an ensemble, and queries on it.
 
-use super::addresses::{client_addresses, resolve};
+use super::addresses::resolve;
 use super::change::{MembersById, find_member};
 use super::committed_config::CommittedConfig;
-use super::connector::{Connector, is_same_server_id, session_server_id};
+use super::connector::Connector;
 use super::server::Server;
 use ringkeeper_client::HostList;
-use ringkeeper_core::ids::Zxid;
+use ringkeeper_core::ids::{ServerId, Zxid};
 use ringkeeper_core::membership::{ClientAddress, Member};
-use ringkeeper_top::in_parallel;
-use ringkeeper_top::model::PollResult;
-use std::collections::{BTreeMap, BTreeSet};
+use ringkeeper_top::discovery::Credentials;
+use ringkeeper_top::health::Health;
+use ringkeeper_top::membership::{self, Surveyed};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 /// State of an ensemble's servers.
@@ -21,49 +22,37 @@ pub(super) struct Survey {
     /// The `group.N` and `weight.N` lines of the configuration.
     pub(super) groups_and_weights: String,
     pub(super) servers: Vec<Server>,
+    /// What `status` says about the same poll results; `None` for a standalone server.
+    pub(super) health: Option<Health>,
 }
 
 impl Survey {
     /// Polls the members, and any other servers on the command line.
     pub(super) fn collect(connector: &Connector, current: &CommittedConfig) -> Survey {
-        let members: Vec<(u8, &Member)> = current.members.members().map(|(id, member)| (id.0, member)).collect();
-        let mut addresses: BTreeMap<u8, String> = client_addresses(&members, &connector.servers);
-        let known: BTreeSet<SocketAddr> = addresses.values().flat_map(|address| resolve(address)).collect();
-        // An address that no entry lists (a TLS port, or a non-member) is identified by opening a session there.
-        let is_unlisted = |name: &String| !resolve(name).iter().any(|address| known.contains(address));
-        let unlisted_addresses: Vec<String> = connector.servers.names().into_iter().filter(is_unlisted).collect();
-        let poll_results: Vec<(u8, PollResult)> =
-            in_parallel(&addresses, |(id, address)| (*id, connector.poll(address)));
-        let mut poll_results: BTreeMap<u8, PollResult> = poll_results.into_iter().collect();
-        let misrouted = find_misrouted(connector, &addresses, &poll_results);
-        poll_results.retain(|id, _| !misrouted.contains_key(id));
-        addresses.retain(|id, _| !misrouted.contains_key(id));
-        let identified: Vec<Option<Server>> =
-            in_parallel(&unlisted_addresses, |address| identify_and_poll(connector, address));
-        let server = |(id, member): &(u8, &Member)| Server {
-            id: *id,
-            member: Some((*member).clone()),
-            address: addresses.get(id).cloned(),
-            poll_result: poll_results.get(id).cloned(),
-            responder_id: misrouted.get(id).copied(),
-        };
-        let mut servers: Vec<Server> = members.iter().map(server).collect();
-        // An address from the command line replaces that of the entry, unless the member serves at the latter.
-        for other in identified.into_iter().flatten() {
-            match servers.iter_mut().find(|server| server.id == other.id) {
-                Some(server) if server.sample().is_some() => {}
-                Some(server) => (server.address, server.poll_result) = (other.address, other.poll_result),
-                None => servers.push(other),
+        let credentials = Credentials { tls: connector.tls.clone(), login: connector.login.clone(), auth: None };
+        let config = current.members.text(current.version);
+        let (surveyed, health) = membership::survey(&config, &connector.servers, &credentials, connector.timeout);
+        let server = |id: u8| {
+            let found: Option<&Surveyed> = surveyed.iter().find(|server| server.id == Some(u64::from(id)));
+            Server {
+                id,
+                member: current.members.get(ServerId(id)).cloned(),
+                address: found.and_then(Surveyed::address).map(str::to_owned),
+                poll_result: found.map(|server| server.result.clone()),
+                is_misrouted: found.is_some_and(|server| server.is_misrouted),
             }
-        }
-        Survey { version: current.version, groups_and_weights: current.members.rule(), servers }
+        };
+        let polled_ids = surveyed.iter().filter_map(|server| u8::try_from(server.id?).ok());
+        let outsiders = polled_ids.filter(|id| current.members.get(ServerId(*id)).is_none());
+        let servers = current.members.members().map(|(id, _)| id.0).chain(outsiders).map(server).collect();
+        Survey { version: current.version, groups_and_weights: current.members.rule(), servers, health: Some(health) }
     }
 
     /// Returns the members. An entry without a client address gets the port on which the server responded.
     pub(super) fn members_by_id(&self) -> MembersById {
         let entry = |server: &Server| {
             let mut member: Member = server.member.clone()?;
-            let port = || server.sample().and(server.address.as_ref())?.rsplit_once(':')?.1.parse().ok();
+            let port = || server.role().and(server.address.as_ref())?.rsplit_once(':')?.1.parse().ok();
             if member.client.is_none() {
                 member.client = port().map(|port| ClientAddress { host: "0.0.0.0".to_owned(), port });
             }
@@ -112,34 +101,7 @@ impl Survey {
     /// reports a count.
     pub(super) fn unlisted_followers(&self) -> u64 {
         let reported = self.servers.iter().filter_map(Server::sample).find_map(|sample| sample.non_voting_followers);
-        reported
-            .unwrap_or(0)
-            .saturating_sub(self.servers.iter().filter(|server| server.member.is_none()).count() as u64)
+        let listed = self.servers.iter().filter(|server| server.member.is_none() && server.sample().is_some());
+        reported.unwrap_or(0).saturating_sub(listed.count() as u64)
     }
-}
-
-/// Polls the server at an address that no entry lists; `None` if it grants no session, which would reveal its ID.
-fn identify_and_poll(connector: &Connector, address: &str) -> Option<Server> {
-    let id: u8 = session_server_id(&connector.connect_with_fallback(address).ok()?);
-    Some(Server {
-        id,
-        address: Some(address.to_owned()),
-        poll_result: Some(connector.poll(address)),
-        ..Server::default()
-    })
-}
-
-/// Maps each member whose client address reaches a different server to the ID of that server. An address such as
-/// 127.0.0.1 leads to whichever server runs on this machine.
-fn find_misrouted(
-    connector: &Connector,
-    addresses: &BTreeMap<u8, String>,
-    poll_results: &BTreeMap<u8, PollResult>,
-) -> BTreeMap<u8, u8> {
-    let serving = addresses.iter().filter(|(id, _)| matches!(poll_results.get(id), Some(PollResult::Serving(_))));
-    let misrouted = in_parallel(serving, |(id, address)| {
-        let responder_id = connector.query_server_id(address)?;
-        (!is_same_server_id(responder_id, *id)).then_some((*id, responder_id))
-    });
-    misrouted.into_iter().flatten().collect()
 }
