@@ -4,7 +4,7 @@ use super::context::ServerContext;
 use super::peer_clocks::TOLERATED_SKEW_MS;
 use ringkeeper_core::ids::WallMs;
 use ringkeeper_core::replica::ReplicaStatus;
-use ringkeeper_core::text::escape_controls;
+use ringkeeper_core::text::{GROWTH_PREFIX, HIDDEN_PATH, escape_controls};
 use ringkeeper_core::tree::{FORMAT_LEVEL, Tree};
 use ringkeeper_core::zab::RoleChange;
 use ringkeeper_host::clock::{self, Readings};
@@ -114,12 +114,11 @@ impl ServerContext {
         }
         let name = |path: &String| match self.monitoring.is_public(self, tree, path) {
             true => escape_controls(path).into_owned(),
-            false => "a path that the server log names".to_owned(),
+            false => HIDDEN_PATH.to_owned(),
         };
         let mut paths: Vec<String> = self.live.growing_paths().iter().map(name).collect();
         paths.dedup();
-        let cause =
-            if paths.is_empty() { String::new() } else { format!("; the growth is below {}", paths.join(", ")) };
+        let cause = if paths.is_empty() { String::new() } else { format!("{GROWTH_PREFIX}{}", paths.join(", ")) };
         if memory.short {
             server.warnings.push(format!("memory pressure: {ADVICE}{cause}"));
         } else if !followers.is_empty() {

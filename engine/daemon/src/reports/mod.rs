@@ -14,8 +14,8 @@ mod sessions;
 pub(crate) use history::Point;
 pub(crate) use peer_queries::{MAX_ENTRIES, PeerResponse, QueryKind};
 #[cfg(test)]
-pub(crate) use report::Lag;
-pub(crate) use report::{Load, Report};
+pub(crate) use report::{ConsoleAddress, Lag};
+pub(crate) use report::{Load, Problems, Report};
 pub(crate) use responses::run_query;
 pub(crate) use sampler::start;
 pub(crate) use sessions::{Connected, SessionOrder, SessionQuery, user_names};

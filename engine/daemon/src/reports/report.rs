@@ -1,9 +1,10 @@
 //! A server's report of itself: its state now, and its load in the last ten seconds.
 
 use crate::executor::ServerContext;
-use ringkeeper_config::keys;
+use ringkeeper_config::{Admin, keys};
 use ringkeeper_core::histogram::Histogram;
 use ringkeeper_core::memory::{MemoryLimits, Pressure};
+use ringkeeper_core::text::{GROWTH_PREFIX, HIDDEN_PATH};
 use ringkeeper_host::clock;
 use ringkeeper_node::Learner;
 use ringkeeper_status::metrics::resident_bytes;
@@ -37,6 +38,10 @@ pub(crate) struct Report {
     pub(crate) client_host: Option<String>,
     pub(crate) client_port: Option<u16>,
     pub(crate) secure_client_port: Option<u16>,
+    /// `None` if the server has no console, and from earlier releases.
+    pub(crate) console: Option<ConsoleAddress>,
+    /// `None` from earlier releases, which send and read the fields on single problems below.
+    pub(crate) problems: Option<Problems>,
     pub(crate) uptime_seconds: u64,
     /// Number of completed waits for a leader, including the one at startup. The same leader may be found again.
     pub(crate) leader_changes: u64,
@@ -97,6 +102,40 @@ impl Report {
     }
 }
 
+/// The warnings and notes of a server, as `srvr` has them, but without paths.
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
+#[serde(default)]
+pub(crate) struct Problems {
+    pub(crate) warnings: Vec<String>,
+    /// What needs attention, but leaves the ensemble healthy.
+    pub(crate) notes: Vec<String>,
+}
+
+impl Problems {
+    /// Paths are hidden because a console may show fewer of them than `srvr` does, and because they can be too long
+    /// for a report.
+    pub(crate) fn of(server: &ServerStatus) -> Problems {
+        let hide_paths = |text: &String| match text.split_once(GROWTH_PREFIX) {
+            Some((start, _)) => format!("{start}{GROWTH_PREFIX}{HIDDEN_PATH}"),
+            None => text.clone(),
+        };
+        Problems {
+            warnings: server.warnings.iter().map(hide_paths).collect(),
+            notes: server.notes.iter().map(hide_paths).collect(),
+        }
+    }
+}
+
+/// Address on which a server's console listens.
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
+#[serde(default)]
+pub(crate) struct ConsoleAddress {
+    /// `None` for all addresses.
+    pub(crate) host: Option<String>,
+    pub(crate) port: u16,
+    pub(crate) tls: bool,
+}
+
 /// Transactions that a follower has not yet confirmed to have on disk.
 #[derive(Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[serde(default)]
@@ -139,9 +178,17 @@ struct CounterSample {
 pub(super) struct Reporter {
     /// Counters of the last [`PERIOD`], oldest first.
     samples: VecDeque<CounterSample>,
+    console: Option<ConsoleAddress>,
 }
 
 impl Reporter {
+    pub(super) fn new(admin: &Admin) -> Reporter {
+        let listen = admin.listen.as_ref().filter(|address| admin.console && address.port != 0);
+        let tls = admin.tls.is_some();
+        let console = listen.map(|address| ConsoleAddress { host: address.host.clone(), port: address.port, tls });
+        Reporter { samples: VecDeque::new(), console }
+    }
+
     /// Stores a sample of the counters, from which later reports compute their load, and returns the current report.
     pub(super) fn sample(
         &mut self,
@@ -169,6 +216,8 @@ impl Reporter {
             client_host: server.settings.given(host_key).and(server.settings.text(host_key)).map(str::to_owned),
             client_port: server.clients.client_port,
             secure_client_port: server.clients.secure_client_port,
+            console: self.console.clone(),
+            problems: Some(Problems::of(server)),
             uptime_seconds: server.process.uptime_ms / 1_000,
             leader_changes: metrics.io.role.without_leader.count(),
             connections: server.clients.alive_connections,
@@ -252,6 +301,13 @@ mod tests {
         histogram.record_many(2_000_000, writes);
         let stages = std::array::from_fn(|stage| if stage == 2 { histogram.clone() } else { Histogram::default() });
         CounterSample { at, reads: Histogram::default(), writes: histogram, stages }
+    }
+
+    #[test]
+    fn problems_name_no_paths() {
+        let texts = |path: &str| vec![format!("memory pressure{GROWTH_PREFIX}{path}"), "slow disk".to_owned()];
+        let server = ServerStatus { warnings: texts("/a, /b"), notes: texts("/c"), ..ServerStatus::default() };
+        assert_eq!(Problems::of(&server), Problems { warnings: texts(HIDDEN_PATH), notes: texts(HIDDEN_PATH) });
     }
 
     #[test]

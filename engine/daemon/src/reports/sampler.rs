@@ -7,6 +7,7 @@ use super::report::{Reporter, Usage};
 use super::sequences::SequenceWarnings;
 use super::{PeerResponse, Reports, encode, run_query};
 use crate::executor::{Executors, ServerContext};
+use ringkeeper_config::Admin;
 use ringkeeper_core::peer::ConsoleMessage;
 use ringkeeper_core::tree;
 use ringkeeper_core::work::{self, Work};
@@ -27,11 +28,16 @@ const REPORTS_PER_POINT: u32 = 5;
 const EXECUTOR_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Starts the thread that makes the reports of this server, and responds to the others' queries.
-pub(crate) fn start(reports: Arc<Reports>, context: Arc<ServerContext>, executors: Executors) -> io::Result<()> {
+pub(crate) fn start(
+    reports: Arc<Reports>,
+    context: Arc<ServerContext>,
+    executors: Executors,
+    admin: &Admin,
+) -> io::Result<()> {
+    let mut reporter = Reporter::new(admin);
     let needs = Needs { metrics: true, ..Needs::default() };
     thread::Builder::new().name("reports".to_owned()).spawn(move || {
         reports.responder.get_or_init(thread::current);
-        let mut reporter = Reporter::default();
         let mut published = 0u32;
         let mut next_report_at = Instant::now() + REPORT_INTERVAL;
         let mut ranking = Ranking::new(Instant::now());
@@ -59,6 +65,7 @@ pub(crate) fn start(reports: Arc<Reports>, context: Arc<ServerContext>, executor
                 let fastest = find_growth(&mut growth, &server.tree, &reports, &context, &executors);
                 context.live.report_fastest_growing(fastest);
             }
+            let server = context.add_process_status(server, Needs::default());
             let disk = disk_usage(&context.data.log_dir);
             let now = Instant::now();
             reports.publish(reporter.sample(&context, &server, disk, now), now);

@@ -177,7 +177,8 @@ impl Features {
         }
         let admin = AdminContext::new(config, executors.clone(), Arc::clone(context), takeover, Arc::clone(&reports));
         serve_http(admin, security.admin_tls.clone(), security.metrics_tls.clone(), ruok_address(config).as_ref())?;
-        reports::start(reports, Arc::clone(context), executors.clone()).map_err(failed("the status reporting thread"))
+        reports::start(reports, Arc::clone(context), executors.clone(), &config.admin)
+            .map_err(failed("the status reporting thread"))
     }
 }
 

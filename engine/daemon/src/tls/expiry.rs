@@ -13,7 +13,7 @@ use x509_parser::asn1_rs::FromDer;
 use x509_parser::x509::X509Name;
 
 const DAY_MS: i64 = 86_400_000;
-pub(crate) const WARNING_DAYS: i64 = 14;
+const WARNING_DAYS: i64 = 14;
 /// A CRL's warning period is its validity divided by this, up to `WARNING_DAYS`. It is short because some CAs publish
 /// the next CRL late, such as 12 hours before a weekly one expires.
 const CRL_WARNING_DIVISOR: i64 = 20;

@@ -13,7 +13,6 @@ mod self_check;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use expiry::WARNING_DAYS;
 pub use expiry::{Expiries, Expiry};
 pub(crate) use identity::CertificateNames;
 pub use loading::{Loaded, load};

@@ -27,5 +27,9 @@ pub use risk::Risk;
 pub const NOT_SERVING: &str = "not currently serving requests";
 /// ZooKeeper's response to a four-letter word that is not allowed, after the word.
 pub const NOT_WHITELISTED: &str = "is not executed because it is not in the whitelist";
+/// Begins the end of a warning or note about memory, which lists paths.
+pub const GROWTH_PREFIX: &str = "; the growth is below ";
+/// Replaces a path after [`GROWTH_PREFIX`] that the reader may not see.
+pub const HIDDEN_PATH: &str = "a path that the server log names";
 /// Part of the version, and of names of metrics, by which tools distinguish this server from ZooKeeper.
 pub const PRODUCT: &str = "ringkeeper";

@@ -49,7 +49,7 @@ fn the_console_names_a_leak_only_to_those_who_may_read_it() {
         client.auth("digest", b"owner:password").unwrap();
         client.create_acl("/leaky", b"", &acl, 0).unwrap();
         assert_eq!((0..2_000).find_map(|_| client.create("/leaky/n-", &[7; 100_000], 2).err()), Some(THROTTLED));
-        let expected = if is_public { "the growth is below /leaky" } else { "below a path that you may not read" };
+        let expected = if is_public { "the growth is below /leaky" } else { "below a path that the server log names" };
         wait_until("the banner has a cause", || console("ensemble")["problems"].to_string().contains(expected));
         assert_eq!(console("ensemble").to_string().contains("leaky"), is_public);
 

@@ -4,7 +4,7 @@ use super::server_state::{Server, State};
 use super::{ConsoleRequest, JsonResult, problems, quorum};
 use crate::executor::hooks::LinkState;
 use crate::monitoring::visibility::Viewer;
-use crate::reports::{Report, STALE_AFTER};
+use crate::reports::{Problems, Report, STALE_AFTER};
 use ringkeeper_config::Member;
 use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::membership::{Membership, address};
@@ -27,15 +27,21 @@ pub(super) fn overview(call: &ConsoleRequest<'_>) -> JsonResult {
     };
     let voters = members.as_ref().map_or_else(|| [ServerId(local_id)].into_iter().collect(), voter_set);
     let members = members.map(|members| members.all).unwrap_or_default();
-    let servers = describe_servers(call, &members, |id| latest_reports.remove(&id));
+    let is_serving = status.as_ref().is_ok_and(|status| status.serving);
+    let role_duration = if is_serving { None } else { role_duration(call) };
+    let servers = describe_servers(call, &members, role_duration, |id| latest_reports.remove(&id));
     let not_serving = match &status {
         Ok(status) if status.serving => None,
         Ok(status) => Some(status.why_not_serving().unwrap_or_else(|| "it has no leader yet".to_owned())),
         Err(error) => Some(error.to_string()),
     };
-    let has_pressure = servers.iter().flat_map(|server| &server.report).any(|report| report.memory_short);
-    let leak = if has_pressure && status.is_ok() { describe_leak(call) } else { None };
-    let problems = problems::list(local_id, not_serving.as_deref(), leak.as_deref(), servers.iter());
+    let local = problems::Local {
+        id: local_id,
+        not_serving,
+        is_outsider: status.as_ref().is_ok_and(|status| !status.is_member(ServerId(local_id))),
+        problems: status.as_ref().map(Problems::of).unwrap_or_default(),
+    };
+    let problems = problems::list(&local, &servers, || if status.is_ok() { visible_leak(call) } else { None });
     let mode = status.as_ref().ok().filter(|status| status.serving).map(|status| status.mode);
     let up = servers_up(local_id, mode, &servers);
     let has_oracle = configured.is_some_and(|ensemble| ensemble.oracle.is_some()) && voters.len() == 2;
@@ -62,6 +68,7 @@ pub(super) fn overview(call: &ConsoleRequest<'_>) -> JsonResult {
             "votes": server.votes,
             "weight": share.map(|(_, _, weight)| weight),
             "clientAddress": member.and_then(|member| client_address(member, server.report.as_ref())),
+            "console": member.zip(server.report.as_ref()).and_then(|(member, report)| console_url(member, report)),
             "state": server.state,
             "ageSeconds": server.age.as_ref().map(Duration::as_secs),
             "report": server.report,
@@ -71,25 +78,33 @@ pub(super) fn overview(call: &ConsoleRequest<'_>) -> JsonResult {
         "own": local_id,
         "name": configured.map(|ensemble| &ensemble.name),
         "serving": mode.is_some(),
+        "hasSession": call.browser_session.is_some(),
         "quorum": quorum,
         "problems": problems,
         "servers": servers.collect::<Vec<_>>(),
     }))
 }
 
-/// Returns the path that fills the memory, or a substitute if the user may not see it. The later paths of the list may
-/// be victims, so none of them takes its place. All servers have the same znodes, so this holds for any of them.
-fn describe_leak(call: &ConsoleRequest<'_>) -> Option<String> {
+/// Returns how long this server has had its role, or has been without a leader.
+fn role_duration(call: &ConsoleRequest<'_>) -> Option<Duration> {
+    let status = call.context.query(Needs { metrics: true, ..Needs::default() }, None).ok()?;
+    Some(Duration::from_millis(status.consensus.role_duration_ms))
+}
+
+/// Returns the path that fills the memory, if the user may see it. The later paths of the list may be victims, so none
+/// of them takes its place. All servers have the same znodes, so this holds for any of them.
+fn visible_leak(call: &ConsoleRequest<'_>) -> Option<String> {
     let leak = call.context.server.live.growing_paths().into_iter().next()?;
     let sees = |viewer: &Viewer, tree: &_, path: &String, budget: &mut _| viewer.sees_znode(tree, path, budget);
-    let mut visible = call.viewer().filter(call.reader("console: leak"), vec![leak], sees)?;
-    Some(visible.pop().unwrap_or_else(|| "a path that you may not read; the server log names it".to_owned()))
+    call.viewer().filter(call.reader("console: leak"), vec![leak], sees)?.pop()
 }
 
 /// Describes each member, or only this server if it is standalone. `last_report` returns a report with its age.
+/// `role_duration` is given while this server does not serve: the roles of older reports may have ended with its own.
 fn describe_servers(
     call: &ConsoleRequest<'_>,
     members: &[Member],
+    role_duration: Option<Duration>,
     mut last_report: impl FnMut(u8) -> Option<(Duration, Report)>,
 ) -> Vec<Server> {
     let local_id = call.server_id();
@@ -103,7 +118,9 @@ fn describe_servers(
             _ if is_fresh => State::Reporting,
             _ => State::Unresponsive,
         };
-        let report = if state == State::Reporting && is_fresh { report } else { None };
+        let is_outdated = age.zip(role_duration).is_some_and(|(age, duration)| age > duration);
+        let is_current = |report: &Report| is_fresh && (report.role.is_empty() || !is_outdated);
+        let report = report.filter(|report| state == State::Reporting && is_current(report));
         Server { id, name, votes, state, age, report }
     };
     if members.is_empty() {
@@ -143,15 +160,29 @@ fn client_address(member: &Member, report: Option<&Report>) -> Option<String> {
     let port = reported.or(configured.map(|client| client.port))?;
     let hosts =
         [report.and_then(|report| report.client_host.as_deref()), configured.and_then(|client| client.host.as_deref())];
-    let mut hosts =
-        hosts.into_iter().flatten().filter(|host| !host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified()));
+    let mut hosts = hosts.into_iter().flatten().filter(|host| !is_wildcard(host));
     Some(address(hosts.next().or(member.peer.first().map(|(host, _)| &**host))?, port))
+}
+
+/// Returns the URL of a member's console; `None` if it has none, or only on the loopback address of another machine.
+fn console_url(member: &Member, report: &Report) -> Option<String> {
+    let console = report.console.as_ref()?;
+    let peer_host: &str = &member.peer.first()?.0;
+    let host = console.host.as_deref().filter(|host| !is_wildcard(host)).unwrap_or(peer_host);
+    let is_loopback = |host: &str| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+    let scheme = if console.tls { "https" } else { "http" };
+    (is_loopback(peer_host) || !is_loopback(host))
+        .then(|| format!("{scheme}://{}/console/", address(host, console.port)))
+}
+
+fn is_wildcard(host: &str) -> bool {
+    host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::reports::Lag;
+    use crate::reports::{ConsoleAddress, Lag};
     use ringkeeper_config::{Config, Inputs};
 
     fn members(lines: &str) -> Members {
@@ -185,6 +216,16 @@ mod tests {
         .map(|(id, state, report)| Server { id, name: String::new(), votes: true, state, age: None, report });
         assert_eq!(servers_up(1, Some(Mode::Follower), &servers), [1, 2, 3]);
         assert_eq!(servers_up(1, None, &servers), [2, 3]);
+    }
+
+    #[test]
+    fn a_console_is_linked_unless_only_its_own_machine_reaches_it() {
+        let url = |host: &str, tls| {
+            let console = Some(ConsoleAddress { host: Some(host.to_owned()), port: 8080, tls });
+            console_url(&members("").all[0], &Report { console, ..Report::default() }).unwrap_or_default()
+        };
+        let urls = [url("0.0.0.0", false), url("fd00::1", true), url("127.0.0.1", false)];
+        assert_eq!(urls, ["http://a:8080/console/", "https://[fd00::1]:8080/console/", ""]);
     }
 
     #[test]
