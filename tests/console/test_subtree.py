@@ -16,14 +16,24 @@ def test_a_subtree_is_deleted_after_its_count_is_confirmed(ensemble, zk, visit):
     dialog = page.get_by_role("dialog")
     expect(page.locator(".row", has_text="450 children")).to_be_visible()
     page.get_by_role("button", name="Delete recursively").click()
-    confirm = dialog.get_by_role("button", name="Delete 453 znodes")
-    expect(confirm).to_be_visible()
-    zk.create("/old/new")
-    confirm.click()
-    expect(dialog).to_contain_text("Nothing was deleted: the subtree now has 454 znodes")
-    zk.delete("/old/new")
-    confirm.click()
-    expect(page.get_by_role("status")).to_contain_text("Deleted /old: 453 znodes")
+    # Only the first change alters the count.
+    changes = [
+        lambda: zk.create("/old/new"),
+        lambda: zk.set("/old/a/7", b"unseen"),
+        lambda: (zk.delete("/old/a-b"), zk.create("/old/a-c")),
+        lambda: (zk.delete("/old/new"), zk.create("/old/new")),
+    ]
+    for count, change in zip([453, 454, 454, 454], changes):
+        confirm = dialog.get_by_role("button", name=f"Delete {count} znodes")
+        expect(confirm).to_be_enabled()
+        change()
+        with page.expect_response("**/api/subtree?*"):
+            confirm.click()
+        expect(dialog).to_contain_text("Nothing was deleted: the subtree has changed")
+        zk.sync("/")
+        assert zk.exists("/old/new") and zk.exists("/old/a").numChildren == 450
+    dialog.get_by_role("button", name="Delete 454 znodes").click()
+    expect(page.get_by_role("status")).to_contain_text("Deleted /old: 454 znodes")
     zk.sync("/")
     assert zk.exists("/old") is None and zk.exists("/old-sibling")
 
@@ -61,7 +71,8 @@ def test_system_znodes_and_large_subtrees_are_rejected(start_ensemble, connect, 
     servers = start_ensemble("admin.console.write=true", options=["--servers", "1"])
     zk, api = connect(to=servers), Api(visit(servers.console))
     for path in ("/", "/zookeeper", "/zookeeper/quota", "/zookeeper/", "//zookeeper", "/a/../zookeeper", ""):
-        assert api.post("delete-subtree", path=path, count=9).status == api.get("export", path=path).status == 400, path
+        deletion = api.post("delete-subtree", path=path, fingerprint="")
+        assert deletion.status == api.get("export", path=path).status == 400, path
     create_all(zk, ["/wide", "/heavy"])
     for batch in range(10):
         transaction = zk.transaction()
@@ -70,10 +81,12 @@ def test_system_znodes_and_large_subtrees_are_rejected(start_ensemble, connect, 
         transaction.commit()
     create_all(zk, [f"/heavy/{number}" for number in range(9)], value=bytes(1_000_000))
     assert api.get("subtree", path="/wide").json()["tooLarge"]
-    refused = [api.post("delete-subtree", path="/wide", count=20_000), api.get("export", path="/wide"), api.get("export", path="/heavy")]
+    refused = [api.get("export", path=path) for path in ("/wide", "/heavy")]
+    refused.append(api.post("delete-subtree", path="/wide", fingerprint=""))
     assert all("too large" in answer.json()["error"] for answer in refused)
     assert zk.exists("/wide").numChildren == 10_000
-    assert api.post("delete-subtree", path="/heavy", count=10).json()["complete"]
+    fingerprint = api.get("subtree", path="/heavy").json()["fingerprint"]
+    assert api.post("delete-subtree", path="/heavy", fingerprint=fingerprint).json()["complete"]
 
 
 def test_an_export_takes_little_more_memory_than_its_response(start_ensemble, connect, visit):

@@ -3,29 +3,31 @@
 import { notify, openDialog } from "./dialogs.js";
 import { h } from "./dom.js";
 import { count, nameOf, plural, size } from "./format.js";
-import { change, read } from "./server.js";
+import { change, messageOf, RequestError, read } from "./server.js";
 import { callout, download, note } from "./widgets.js";
 
 /**
  * Counts a subtree. Returns null, after saying so, if it exceeds the console's limits.
  * @param {string} path
+ * @param {string} alternative The command for a larger subtree.
  */
-async function measure(path) {
+async function measure(path, alternative) {
   const counts = await read("subtree", { path });
   if (!counts.tooLarge) {
     return counts;
   }
-  refuse(path, counts);
+  refuse(path, counts, alternative);
   return null;
 }
 
 /**
  * @param {string} path
  * @param {{maxZnodes: number, maxBytes: number}} limits
+ * @param {string} alternative
  */
-function refuse(path, { maxZnodes, maxBytes }) {
+function refuse(path, { maxZnodes, maxBytes }, alternative) {
   const limits = `${plural(maxZnodes, "znode")} and ${size(maxBytes)}`;
-  const text = `The console handles subtrees of up to ${limits}. Choose a part of ${path}, or use ringkeeper cli.`;
+  const text = `The console handles subtrees of up to ${limits}. Choose a part of ${path}, or use ${alternative}.`;
   openDialog({ title: "The subtree is too large", content: note(text) });
 }
 
@@ -48,12 +50,13 @@ function describeSize(path, { znodes, bytes }) {
 
 /** @param {string} path */
 export async function confirmExport(path) {
-  const counts = await measure(path);
+  const alternative = "ringkeeper backup";
+  const counts = await measure(path, alternative);
   if (!counts) {
     return;
   }
   if (counts.bytes > counts.maxBytes) {
-    return refuse(path, counts);
+    return refuse(path, counts, alternative);
   }
   const submit = async () => {
     const exported = await read("export", { path });
@@ -91,14 +94,23 @@ function showPartialResult({ deleted, remaining, unknown, stopped, errors }) {
 /**
  * @param {string} path
  * @param {(isGone: boolean) => Promise<unknown>} onDeleted
+ * @param {string} [rejection] Why the previous attempt has deleted nothing.
  */
-export async function confirmDeletion(path, onDeleted) {
-  const counts = await measure(path);
+export async function confirmDeletion(path, onDeleted, rejection) {
+  const counts = await measure(path, "deleteall in ringkeeper cli");
   if (!counts) {
     return;
   }
   const submit = async () => {
-    const result = await change("delete-subtree", { path, count: counts.znodes });
+    let result;
+    try {
+      result = await change("delete-subtree", { path, fingerprint: counts.fingerprint });
+    } catch (error) {
+      if (error instanceof RequestError && error.status === 409) {
+        return confirmDeletion(path, onDeleted, messageOf(error));
+      }
+      throw error;
+    }
     await onDeleted(result.complete);
     if (result.complete) {
       notify(`Deleted ${path}: ${plural(result.deleted, "znode")}.`);
@@ -112,6 +124,7 @@ export async function confirmDeletion(path, onDeleted) {
     action: `Delete ${plural(counts.znodes, "znode")}`,
     isDangerous: true,
     content: [
+      rejection && callout("bad", `${rejection}. It was counted again: cancel to see the changes, or confirm again.`),
       describeSize(path, counts),
       counts.ephemerals > 0 &&
         callout("warn", `Ephemeral znodes: ${count(counts.ephemerals)}. Clients may hold them as locks.`),

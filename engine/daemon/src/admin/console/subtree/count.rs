@@ -14,6 +14,7 @@ pub(in crate::admin::console) fn count(call: &ConsoleRequest<'_>) -> JsonResult 
         "ephemerals": znodes().filter(|znode| znode.kind == "ephemeral").count(),
         "unreadable": walk.unreadable.len(),
         "undeletable": znodes().filter(|znode| !znode.is_deletable).count(),
+        "fingerprint": walk.fingerprint(),
         "tooLarge": walk.is_too_large(),
         "maxZnodes": MAX_ZNODES,
         "maxBytes": MAX_BYTES,

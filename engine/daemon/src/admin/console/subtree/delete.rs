@@ -6,7 +6,7 @@ use crate::admin::console::{ConsoleRequest, JsonResult, Rejection, changes};
 use crate::admin::http::Status;
 use crate::internal_session::{InternalSession, InternalSessionError};
 use ringkeeper_core::error_code::ErrorCode;
-use ringkeeper_core::jute::Request;
+use ringkeeper_core::jute::{OpCode, Request, Response};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
@@ -21,8 +21,8 @@ const MAX_LISTED_ERRORS: usize = 20;
 #[derive(Deserialize)]
 struct DeleteRequest {
     path: String,
-    /// Number of znodes that the user has confirmed.
-    count: usize,
+    /// Fingerprint of the subtree whose count the user has confirmed.
+    fingerprint: String,
 }
 
 /// Result of a recursive deletion. Znodes that it does not count were not attempted.
@@ -33,7 +33,7 @@ struct Outcome {
     missing: usize,
     /// Deletes without a reply.
     unknown: usize,
-    /// Znodes that could not be deleted: first the unreadable ones, then those whose delete was rejected.
+    /// Znodes that could not be deleted: first the unreadable ones, then the changed and the rejected ones.
     failed: Vec<FailedDelete>,
     /// Znodes that remain only because they have children. They are reported last, after the causes.
     not_empty: Vec<FailedDelete>,
@@ -51,14 +51,43 @@ impl FailedDelete {
 }
 
 impl Outcome {
+    /// Returns the znodes of a batch that are as they were read, and counts the others. The version of a delete also
+    /// fits a znode that was created again since, and the last batch is sent seconds after the walk.
+    fn keep_unchanged<'w>(
+        &mut self,
+        session: &mut InternalSession,
+        batch: &[(&'w String, &'w Znode)],
+    ) -> Result<Vec<(&'w String, &'w Znode)>, InternalSessionError> {
+        for (path, _) in batch {
+            session.send(&Request::Exists { path: path.as_str().into(), watch: false })?;
+        }
+        let mut unchanged = Vec::new();
+        for &(path, znode) in batch {
+            let is_unchanged = |body: &[u8]| {
+                matches!(Response::decode(OpCode::Exists, body), Ok(Response::Stat(stat))
+                    if stat.mzxid == znode.stat.mzxid && stat.aversion == znode.stat.aversion)
+            };
+            match session.reply(|| "exists".to_owned()) {
+                Ok(reply) if is_unchanged(&reply.body) => unchanged.push((path, znode)),
+                Err(InternalSessionError::Rejected { code: Some(ErrorCode::NoNode), .. }) => self.missing += 1,
+                Ok(_) | Err(InternalSessionError::Rejected { .. }) => {
+                    self.failed.push(FailedDelete::new(path, "it has changed since you confirmed"));
+                }
+                Err(lost) => return Err(lost),
+            }
+        }
+        Ok(unchanged)
+    }
+
     /// Sends one batch and counts its replies. Fails if the session is lost.
     fn delete_batch(
         &mut self,
         session: &mut InternalSession,
         batch: &[(&String, &Znode)],
     ) -> Result<(), InternalSessionError> {
+        let batch = self.keep_unchanged(session, batch)?;
         self.unknown = batch.len();
-        for (path, znode) in batch {
+        for (path, znode) in &batch {
             session.send(&Request::Delete { path: path.as_str().into(), version: znode.stat.version })?;
         }
         for (path, _) in batch {
@@ -81,9 +110,9 @@ impl Outcome {
 
 /// Deletes a subtree from its leaves up, as a client would: znode by znode, each with its own ACL check. This is not
 /// atomic: a partial deletion returns `Ok`, with `complete` set to false. Nothing is deleted if the subtree exceeds
-/// the size limits, or has more znodes than the user has confirmed.
+/// the size limits, or has changed since it was counted.
 pub(in crate::admin::console) fn delete(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
-    let DeleteRequest { path, count } = parse(body)?;
+    let DeleteRequest { path, fingerprint } = parse(body)?;
     check_root(&path)?;
     let mut session = changes::open_session(call)?;
     // The walk reads this server's tree, which must not lag behind the leader's.
@@ -92,9 +121,11 @@ pub(in crate::admin::console) fn delete(call: &ConsoleRequest<'_>, body: &[u8]) 
     // This drops the walk's permit, so other listings need not wait for the deletes.
     let walk = walk(call, &path, Detail::Stat)?.walk.check_limits()?;
     let total = walk.count();
-    if total > count {
-        let reason = format!("nothing was deleted: the subtree now has {total} znodes, but you confirmed {count}");
-        return Err(Rejection::new(Status::CONFLICT, reason));
+    if walk.fingerprint() != fingerprint {
+        return Err(Rejection::new(
+            Status::CONFLICT,
+            "nothing was deleted: the subtree has changed since it was counted",
+        ));
     }
     let denied = |path: &String| FailedDelete::new(path, "permission denied: you may not read the znode");
     let mut outcome = Outcome { failed: walk.unreadable.iter().map(denied).collect(), ..Outcome::default() };

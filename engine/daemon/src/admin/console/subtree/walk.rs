@@ -7,12 +7,15 @@ use crate::admin::console::{ConsoleRequest, Rejection};
 use crate::admin::context::StatusError;
 use crate::admin::http::Status;
 use crate::executor::Lane;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
 use ringkeeper_core::acl::perms;
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::frontend::Frontend;
 use ringkeeper_core::ids::Stat;
 use ringkeeper_core::tree::{ChildCursor, Tree, path};
 use ringkeeper_core::work::{self, Budget};
+use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -140,9 +143,22 @@ impl Walk {
         self.znodes.len() + self.unreadable.len()
     }
 
+    /// Returns a text that differs once a visited znode is created, deleted or replaced, or its data or ACL is set.
+    pub(super) fn fingerprint(&self) -> String {
+        let mut hash = Sha256::new();
+        // No path contains a NUL.
+        for (path, Znode { stat, .. }) in &self.znodes {
+            hash.update(format!("{path}\0{} {} {}\0", stat.czxid, stat.mzxid, stat.aversion));
+        }
+        for path in &self.unreadable {
+            hash.update(format!("{path}\0\0"));
+        }
+        BASE64.encode(hash.finalize())
+    }
+
     pub(super) fn check_limits(self) -> Result<Walk, Rejection> {
         let reason = format!(
-            "the subtree is too large for the console (limit: {MAX_ZNODES} znodes, {} MiB): use ringkeeper cli",
+            "the subtree is too large for the console (limit: {MAX_ZNODES} znodes, {} MiB): choose a part of it",
             MAX_BYTES >> 20
         );
         if self.is_too_large() { Err(Rejection::new(Status::CONFLICT, reason)) } else { Ok(self) }
