@@ -105,6 +105,7 @@ mod tests {
             received: most,
             waiting: most,
             server_time_us: Some(most),
+            load_ppm: Some(u32::MAX),
             watches: Some(usize::MAX),
             user: None,
         };

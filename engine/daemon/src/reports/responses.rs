@@ -1,17 +1,19 @@
 //! Computes this server's response to a query of a console.
 
 use super::peer_queries::{MAX_ENTRIES, PeerResponse, QueryKind};
-use super::sessions::{Connected, SessionOrder, SessionQuery, user_names};
+use super::sessions::{Connected, SessionOrder, SessionQuery, load_ppm, user_names};
 use crate::executor::{Executors, ServerContext};
 use crate::monitoring::Viewer;
 use crate::reload::limit_lines;
 use ringkeeper_core::frontend::LimitCounts;
 use ringkeeper_core::ids::SessionId;
 use ringkeeper_core::tree::ListedSession;
+use ringkeeper_host::clock;
 use ringkeeper_status::Needs;
 use ringkeeper_status::json;
 use serde_json::Value;
 use std::collections::HashMap;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 /// Maximum total size of the entries that `truncate_list` keeps. Session lists are limited only by count.
@@ -90,7 +92,7 @@ fn list_sessions(executors: &Executors, query: &SessionQuery) -> Option<PeerResp
         })?;
     }
     let (mut connected, mut found, mut kept) = (0, 0, Vec::new());
-    let with_users = query.with_users;
+    let (with_users, now) = (query.with_users, clock::wall());
     reader.connections(
         move |view, info| {
             let frontend = view.event_loop.frontend();
@@ -101,16 +103,19 @@ fn list_sessions(executors: &Executors, query: &SessionQuery) -> Option<PeerResp
         |batch| {
             for (connection, work, watches, identities) in batch {
                 let Some(session) = &connection.session else { continue };
+                // A unit of work is about one nanosecond.
+                let server_time_us = work / 1_000;
                 let row = Connected {
                     id: session.id.to_string(),
-                    address: connection.peer.to_string(),
+                    // As in the busiest clients, which link to their sessions, an IPv4 address is not mapped to IPv6.
+                    address: SocketAddr::new(connection.peer.ip().to_canonical(), connection.peer.port()).to_string(),
                     secure: connection.secure,
                     timeout_ms: session.timeout_ms,
                     silent_ms: connection.idle_ms,
                     received: connection.received,
                     waiting: connection.queued,
-                    // A unit of work is about one nanosecond.
-                    server_time_us: Some(work / 1_000),
+                    server_time_us: Some(server_time_us),
+                    load_ppm: Some(load_ppm(server_time_us, now.0 - session.established.0)),
                     watches: Some(watches),
                     user: identities.and_then(|identities| user_names(&identities)),
                 };

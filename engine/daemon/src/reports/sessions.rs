@@ -27,10 +27,18 @@ pub(crate) struct Connected {
     pub(crate) waiting: u64,
     /// Estimated server time of the connection since it was opened.
     pub(crate) server_time_us: Option<u64>,
+    /// That time per second of the connection's age, so that a new busy client ranks above an old quiet one.
+    pub(crate) load_ppm: Option<u32>,
     /// Number of watched paths.
     pub(crate) watches: Option<usize>,
     /// Names that the client has authenticated as, if the query may know them.
     pub(crate) user: Option<String>,
+}
+
+/// Returns the microseconds of server time per second. A connection counts as at least 10 s old, so that its handshake
+/// does not make it look busy.
+pub(super) fn load_ppm(server_time_us: u64, age_ms: i64) -> u32 {
+    u32::try_from(server_time_us.saturating_mul(1_000) / age_ms.max(10_000).unsigned_abs()).unwrap_or(u32::MAX)
 }
 
 /// The column that sessions are sorted by.
@@ -40,7 +48,7 @@ pub(crate) enum SessionOrder {
     Address,
     User,
     Server,
-    /// Estimated server time.
+    /// Estimated server time per second.
     Time,
     Idle,
     Timeout,
@@ -105,7 +113,7 @@ impl SessionQuery {
             SessionOrder::Timeout => session.timeout_ms.into(),
             SessionOrder::Ephemerals => session.ephemerals as i128,
             SessionOrder::Server => server?.into(),
-            SessionOrder::Time => connection?.server_time_us?.into(),
+            SessionOrder::Time => connection?.load_ppm?.into(),
             SessionOrder::Idle => connection?.silent_ms.into(),
             SessionOrder::Watches => connection?.watches? as i128,
             SessionOrder::Requests => connection?.received.into(),
@@ -131,4 +139,24 @@ pub(crate) fn user_names(identities: &[Id]) -> Option<String> {
         text.truncate(text.floor_char_boundary(MAX_USER_BYTES));
     }
     Some(text).filter(|text| !text.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ringkeeper_core::ids::SessionId;
+
+    #[test]
+    fn a_new_busy_client_ranks_above_an_old_quiet_one() {
+        // A new idle client, one with 5 s of server time in a day, and one with 1 s in 20 s.
+        let mut rows =
+            Vec::from([(1, 50, 1), (2, 5_000_000, 86_400_000), (3, 1_000_000, 20_000)].map(|(id, us, ms)| {
+                let row =
+                    Connected { server_time_us: Some(us), load_ppm: Some(load_ppm(us, ms)), ..Connected::default() };
+                (ListedSession { id: SessionId(id), timeout_ms: 0, ephemerals: 0 }, row)
+            }));
+        let query = SessionQuery { order: SessionOrder::Time, descending: true, ..SessionQuery::default() };
+        query.keep_first(&mut rows, |(session, row)| (*session, Some((0, row))));
+        assert_eq!(rows.iter().map(|(session, _)| session.id.0).collect::<Vec<_>>(), [3, 2, 1]);
+    }
 }

@@ -53,10 +53,11 @@ fn watch_listings_are_complete_and_sorted() {
         assert_eq!(server.query("wchp").lines().count(), MANY + total + 1);
 
         let page = console(&server, &format!("session?id={:#x}", clients[2].session));
-        assert_eq!(page["watches"], json!([]), "an anonymous visitor sees no missing znodes");
+        assert_eq!(page["watches"], json!(paths[..3]), "as in wchc, no ACL hides these missing znodes");
         clients[2].get("/zookeeper", true).unwrap();
         let page = console(&server, &format!("session?id={:#x}", clients[2].session));
-        assert_eq!(page["watches"], json!(["/zookeeper"]));
+        assert_eq!(page["watches"], json!([paths[0], paths[1], paths[2], "/zookeeper"]));
+        assert_eq!(get(server.admin(), "/console/api/session?id=0x1234").status, 404);
     }
 }
 

@@ -10,6 +10,11 @@ export function rate(number) {
   return number >= 10 || number === 0 ? count(Math.round(number)) : number.toFixed(1);
 }
 
+/** @param {number} load Share of one core. */
+export function percent(load) {
+  return load < 0.001 ? "< 0.1%" : `${(load * 100).toFixed(1)}%`;
+}
+
 /** @param {number} bytes */
 export function size(bytes) {
   const units = ["B", "KiB", "MiB", "GiB", "TiB"];

@@ -2,7 +2,7 @@
 // changes.
 
 import { h } from "./dom.js";
-import { count, millis, rate, size, time } from "./format.js";
+import { count, millis, percent, rate, size, time } from "./format.js";
 import { read } from "./server.js";
 import { ensemble } from "./status.js";
 import { badge, callout, card, linkToNode, note, pageHead, table } from "./widgets.js";
@@ -42,13 +42,12 @@ function slowest({ stages_ms: stages }) {
 
 /** @param {ClientLoad[]} clients */
 function describeClients(clients) {
-  const percent = (/** @type {number} */ load) => (load < 0.001 ? "< 0.1%" : `${(load * 100).toFixed(1)}%`);
   /** @type {(import("./widgets.js").Column<ClientLoad> | false)[]} */
   const columns = [
-    { name: "Address", class: "wide", cell: ({ address }) => address },
+    { name: "Address", class: "wide", cell: ({ address }) => h("a", { href: `#/sessions/from/${address}` }, address) },
     ensemble?.name !== null && { name: "Server", class: "number", cell: ({ server }) => server },
     { name: "Connections", class: "number", cell: ({ connections }) => count(connections) },
-    { name: "Server time", class: "number", cell: ({ load }) => percent(load) },
+    { name: "Load", class: "number", cell: ({ load }) => percent(load) },
   ];
   return card(
     "Busiest clients",

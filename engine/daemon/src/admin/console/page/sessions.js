@@ -2,7 +2,7 @@
 
 import { notify, reported } from "./dialogs.js";
 import { draw, h } from "./dom.js";
-import { count, duration, millis, plural } from "./format.js";
+import { count, duration, percent, plural } from "./format.js";
 import { change, isTransient, messageOf, read } from "./server.js";
 import { ensemble } from "./status.js";
 import { badge, button, callout, card, icon, linkToSession, note, pageHead, pathList, table } from "./widgets.js";
@@ -14,7 +14,7 @@ import { badge, button, callout, card, icon, linkToSession, note, pageHead, path
  * @property {number} silentMs
  * @property {number} received
  * @property {number} waiting
- * @property {number | null} serverTimeUs
+ * @property {number | null} loadPpm
  * @property {number | null} watches
  * @property {string | null} user
  */
@@ -30,6 +30,8 @@ import { badge, button, callout, card, icon, linkToSession, note, pageHead, path
  * @property {boolean} mayEnd
  * @property {boolean} stale
  */
+
+/** @typedef {{ephemerals: string[], watches: string[], isComplete: boolean, seesAll: boolean}} Paths */
 
 /** Orders that begin with the lowest value; the others begin with the highest. */
 const ASCENDING = ["id", "address", "user", "server"];
@@ -77,10 +79,10 @@ function columns({ isComplete, showsUsers, mayEnd }, close) {
     numeric("Requests", "requests", ({ connection }) => connection?.received),
     numeric("Outstanding", "outstanding", ({ connection }) => connection?.waiting),
     numeric(
-      "Server time",
+      "Average load",
       "time",
-      ({ connection }) => connection?.serverTimeUs,
-      (us) => millis(us / 1_000),
+      ({ connection }) => connection?.loadPpm,
+      (ppm) => percent(ppm / 1e6),
     ),
     numeric("Idle", "idle", ({ connection }) => connection?.silentMs, seconds),
     numeric("Timeout", "timeout", ({ timeoutMs }) => timeoutMs, seconds),
@@ -90,7 +92,7 @@ function columns({ isComplete, showsUsers, mayEnd }, close) {
 
 /**
  * @param {string} id
- * @param {{ephemerals: string[], watches: string[], isComplete: boolean} | {error: string} | null} paths
+ * @param {Paths | {error: string} | null} paths
  */
 function describeDetail(id, paths) {
   const list = (/** @type {string} */ title, /** @type {string[]} */ all, isComplete = true) =>
@@ -98,7 +100,7 @@ function describeDetail(id, paths) {
       "div",
       {},
       h("h4", {}, all.length < MAX_PATHS ? title : `${title} (${MAX_PATHS} shown)`),
-      all.length === 0 ? isComplete && note("None that you may see.") : pathList(all),
+      all.length === 0 ? isComplete && note("None.") : pathList(all),
       !isComplete && note("Some servers did not respond, so this list may be incomplete."),
     );
   const close = h("a", { href: "#/sessions", "aria-label": "Close the details" }, icon("close"));
@@ -112,7 +114,13 @@ function describeDetail(id, paths) {
           list("Ephemeral znodes", paths.ephemerals),
           list("Watches", paths.watches, paths.isComplete),
         ));
-  return card(`Session ${id}`, close, content ?? note("Loading…"));
+  const isFiltered = paths && "seesAll" in paths && !paths.seesAll;
+  return card(
+    `Session ${id}`,
+    close,
+    content ?? note("Loading…"),
+    isFiltered && note("Paths that ACLs hide from you are left out."),
+  );
 }
 
 /** @returns {import("./console.js").View} */
@@ -179,9 +187,18 @@ export function sessionsView() {
       listing && describeList(listing),
     ];
   };
-  const open = (/** @type {string[]} */ [id = ""]) => {
-    // A link from another view may name a session that the list does not have among its first.
-    if (id !== "" && !listing?.sessions.some((session) => session.id === id)) {
+  const open = (/** @type {string[]} */ [first = "", address]) => {
+    const id = address ? "" : first;
+    if (address) {
+      // The port follows, so that 10.0.0.1 does not match 10.0.0.12.
+      [filter, order, descending, listing] = [
+        address.includes(":") ? `[${address}]:` : `${address}:`,
+        "time",
+        true,
+        null,
+      ];
+    } else if (id !== "" && !listing?.sessions.some((session) => session.id === id)) {
+      // A link from another view may name a session that the list does not have among its first.
       filter = id;
     } else if (id === "" && filter === selected) {
       filter = "";
