@@ -26,12 +26,13 @@ def serve_from_disk(route):
 class Ensemble:
     """Servers of `ringkeeper dev`, which starts those again that are killed."""
 
-    def __init__(self, *settings, options=()):
+    def __init__(self, *settings, options=(), environment=None):
         lines = [argument for setting in settings for argument in ("--set", setting)]
         self.process = subprocess.Popen(
             [BINARY, "dev", *options, "--", *lines],
             stdout=subprocess.PIPE,
             text=True,
+            env=os.environ | (environment or {}),
             # SIGTERM lets it stop its servers and remove their data.
             preexec_fn=lambda: die_with_parent(signal.SIGTERM),  # noqa: PLW1509
         )
@@ -52,6 +53,10 @@ class Ensemble:
         """The process that each server was started with."""
         return {int(number): int(pid) for number, pid in re.findall(r"server (\d): pid (\d+)", self.text)}
 
+    def status(self):
+        """The result of `ringkeeper status`."""
+        return subprocess.run([BINARY, "status", self.hosts], capture_output=True, text=True, check=False)
+
     def stop(self):
         self.process.send_signal(signal.SIGINT)
         self.process.wait(60)
@@ -69,8 +74,8 @@ def start_ensemble():
     """Starts ensembles that only this test uses."""
     started = []
 
-    def start(*settings, options=()):
-        started.append(Ensemble(*settings, options=options))
+    def start(*settings, **more):
+        started.append(Ensemble(*settings, **more))
         return started[-1]
 
     yield start

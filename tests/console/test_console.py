@@ -31,10 +31,10 @@ def test_the_tree_is_browsed_and_searched(ensemble, zk, visit):
     assert children.last.inner_text() == "item-449"
     page.get_by_label("Filter children of /shop/many").fill("M-44")
     expect(children).to_have_count(10)
-    page.get_by_label("Search all znodes").fill("many/item-007")
+    page.get_by_label("Search all znodes").fill(" many/item-007/ ")
     page.keyboard.press("Enter")
     page.get_by_role("link", name="/shop/many/item-007").click()
-    expect(page.get_by_role("heading", name="/shop/many/item-007")).to_be_visible()
+    expect(page.get_by_role("heading", name="/shop/many/item-007")).to_be_focused()
 
 
 def test_acls_are_enforced_and_a_login_grants_access(ensemble, zk, visit):
@@ -61,6 +61,7 @@ def test_changes_are_made_with_the_version_that_was_seen_and_undone(ensemble, zk
     expect(notice).to_contain_text("Saved /changed")
     assert zk.get("/changed")[0] == b"one\r\nthree\r\n", "line ends stay as they were"
     notice.get_by_role("button", name="Undo").click()
+    expect(notice).to_have_text("Undid the change of /changed.")
     expect(data).to_have_value("one\ntwo\n")
     assert zk.get("/changed")[0] == b"one\r\ntwo\r\n"
     data.fill("lost")
@@ -77,6 +78,9 @@ def test_znodes_are_created_and_deleted_and_undo_restores_them(ensemble, zk, vis
     notice = page.get_by_role("status")
     page.get_by_role("button", name="Create child").click()
     dialog = page.get_by_role("dialog")
+    dialog.get_by_label("Name").fill("a/b")
+    dialog.get_by_role("button", name="Create").click()
+    expect(dialog).to_contain_text("cannot contain a slash")
     dialog.get_by_label("Name").fill("bücher & co")
     dialog.get_by_label("Data").fill("neu")
     dialog.get_by_role("button", name="Create").click()
@@ -87,6 +91,11 @@ def test_znodes_are_created_and_deleted_and_undo_restores_them(ensemble, zk, vis
     page.get_by_role("button", name="Delete", exact=True).click()
     expect(notice).to_contain_text("Deleted /parent/")
     assert zk.exists("/parent/bücher & co") is None
+    # Undo outlasts a failed attempt and its notice.
+    zk.create("/parent/bücher & co")
+    notice.get_by_role("button", name="Undo").click()
+    expect(notice).to_contain_text("already exists")
+    zk.delete("/parent/bücher & co")
     notice.get_by_role("button", name="Undo").click()
     expect(page.get_by_role("textbox", name="Data")).to_have_value("neu")
     assert zk.get_acls("/parent/bücher & co")[0] == acl
@@ -127,6 +136,7 @@ def test_sessions_of_all_servers_are_listed_and_can_be_closed(ensemble, zk, visi
     row.get_by_role("button", name="Close session").click()
     expect(page.get_by_role("status")).to_contain_text("Closed session")
     expect(row).to_have_count(0)
+    expect(page.get_by_role("region", name=f"Session {session}")).to_contain_text("does not exist")
     wait_for(lambda: KazooState.LOST in states)
     page.get_by_role("link", name="Requests").click()
     changes = page.get_by_role("region", name="Recent changes")
@@ -138,10 +148,10 @@ def test_clients_are_ranked_by_server_time(ensemble, zk, visit):
     for pending in [zk.exists_async("/") for _ in range(2000)]:
         pending.get()
     page = visit(f"{ensemble.console}#/requests")
-    expect(page.get_by_role("region", name="Busiest clients")).to_contain_text("127.0.0.1")
-    page.get_by_role("link", name="Sessions").click()
+    page.get_by_role("region", name="Busiest clients").get_by_role("link", name="127.0.0.1").first.click()
+    expect(page.get_by_label("Filter sessions")).to_have_value("127.0.0.1:")
     first = page.get_by_role("region", name="Sessions").get_by_role("row").nth(1)
-    expect(first).to_contain_text(re.compile(rf"0x{zk.client_id[0]:x}.*\d ms"))
+    expect(first).to_contain_text(re.compile(rf"0x{zk.client_id[0]:x}.*\d%"))
 
 
 def test_namespaces_show_their_memory_and_a_remainder(ensemble, zk, visit):

@@ -1,12 +1,15 @@
 """The ensemble view: health, quorum headroom, failures and charts."""
 
 import os
+import pathlib
 import re
 import signal
+import struct
 import subprocess
 
 from playwright.sync_api import expect
-from steps import Api
+from servers import SUPER_SETTING
+from steps import Api, log_in, wait_for
 
 
 def tile(page, name):
@@ -63,7 +66,7 @@ def test_a_paused_server_is_a_problem_and_delays_no_znode(ensemble, visit):
     os.kill(ensemble.pids()[paused], signal.SIGSTOP)
     try:
         expect(problems).to_contain_text(f"Server {paused}")
-        expect(problems).to_contain_text(re.compile("the server is down or the port is wrong|machine has stalled"))
+        expect(problems).to_contain_text(re.compile("It is down or frozen|machine has stalled"))
         expect(tile(page, "Quorum headroom")).to_contain_text("Tolerates 0 more failures")
     finally:
         os.kill(ensemble.pids()[paused], signal.SIGCONT)
@@ -74,6 +77,63 @@ def test_a_paused_server_is_a_problem_and_delays_no_znode(ensemble, visit):
     page.get_by_role("link", name="Tree").click()
     expect(page.get_by_role("region", name="Stat")).to_contain_text("mzxid")
     expect(page.get_by_role("region", name="Watchers")).to_contain_text("Loading")
+
+
+def test_a_page_whose_server_freezes_is_marked_stale_and_links_to_the_others(ensemble, visit):
+    page = visit(ensemble.console)
+    health, banner = tile(page, "Health"), page.locator(".banner")
+    expect(health).to_contain_text("Healthy, 3/3")
+    failed = []
+    page.on("requestfailed", lambda request: failed.append(request.url))
+    os.kill(ensemble.pids()[1], signal.SIGSTOP)
+    try:
+        expect(banner).to_contain_text("The data shown is stale")
+        assert failed == [], "the warning does not wait for a request to time out"
+        expect(health).to_have_text("HealthDisconnectedProblems unknown")
+        expect(page.locator(".view")).to_have_css("filter", "grayscale(1)")
+        expect(banner.get_by_role("link")).to_have_text(["Server 2", "Server 3"])
+        other = visit(banner.get_by_role("link", name="Server 2").get_attribute("href"))
+        expect(tile(other, "Health")).to_contain_text("Degraded, 2/3")
+        expect(other.locator(".problems")).to_contain_text("Server 1")
+        wait_for(lambda: ensemble.status().returncode == 4)
+    finally:
+        os.kill(ensemble.pids()[1], signal.SIGCONT)
+    expect(health).to_contain_text("Healthy, 3/3")
+    expect(banner).to_be_empty()
+
+
+def test_a_slow_log_disk_is_a_problem_as_in_status(start_ensemble, connect, visit, tmp_path):
+    library, faults = tmp_path / "faults.so", tmp_path / "faults"
+    source = pathlib.Path(__file__).parents[1] / "interposers/disk_and_clock_faults.c"
+    subprocess.run(["cc", "-shared", "-fPIC", "-o", library, source], check=True)
+    faults.write_bytes(bytes(32))
+    # All servers share the file. The log's thread, unlike io_uring, calls the library.
+    environment = {"LD_PRELOAD": str(library), "FAULTS_FILE": str(faults)}
+    servers = start_ensemble("log.driver=thread", options=["--no-restart"], environment=environment)
+    zk, page = connect(to=servers), visit(servers.console)
+    expect(tile(page, "Health")).to_contain_text("Healthy, 3/3")
+    with faults.open("r+b", buffering=0) as file:
+        os.pwrite(file.fileno(), struct.pack("q", 600_000_000), 8)
+    zk.create_async("/slow")
+    warning = "the transaction log's disk is slow or stalled"
+    try:
+        for number in (1, 2, 3):
+            expect(page.locator(".problems")).to_contain_text(f"Server {number}: {warning}")
+        expect(tile(page, "Health")).to_contain_text("Degraded")
+        status = servers.status()
+        assert status.returncode == 4 and warning in status.stdout, status
+    finally:
+        # A graceful shutdown would wait for the disk.
+        for pid in servers.pids().values():
+            os.kill(pid, signal.SIGKILL)
+
+
+def test_a_login_that_the_server_has_forgotten_is_reported(start_ensemble, visit):
+    page = visit(start_ensemble(SUPER_SETTING, options=["--servers", "1"]).console)
+    log_in(page, "super", "admin")
+    page.context.clear_cookies()
+    expect(page.get_by_role("status")).to_contain_text("You were logged out")
+    expect(page.get_by_role("button", name="Log in")).to_be_visible()
 
 
 def test_charts_have_axes_and_do_not_add_parallel_stages(ensemble, visit):

@@ -23,6 +23,45 @@ def test_the_tree_expands_and_a_leaf_keeps_its_siblings(ensemble, zk, visit):
     assert page.evaluate("navigator.clipboard.readText()") == "/grove/ash"
 
 
+def test_tab_skips_the_rows_and_the_focus_stays_in_the_panel_after_a_save(ensemble, zk, visit):
+    create_all(zk, ["/keys", *(f"/keys/{number}" for number in range(10))])
+    page = visit(f"{ensemble.console}#/tree/keys/0")
+    tree = page.get_by_role("navigation", name="Znodes")
+    expect(tree.get_by_role("link", name="9", exact=True)).to_be_visible()
+    page.get_by_role("textbox", name="Data").fill("typed")
+    tree.locator("[aria-current]").focus()
+    page.keyboard.press("Tab")
+    expect(page.locator(".node :focus")).to_have_count(1)
+    page.get_by_role("button", name="Save").press("Enter")
+    expect(page.get_by_role("status")).to_contain_text("Saved")
+    expect(page.get_by_role("heading", name="/keys/0")).to_be_focused()
+
+
+def test_broken_json_is_saved_only_after_a_question(ensemble, zk, visit):
+    zk.create("/settings", b'{"a":1}')
+    page = visit(f"{ensemble.console}#/tree/settings")
+    page.get_by_role("button", name="Edit", exact=True).click()
+    page.get_by_role("textbox", name="Data").fill('{"a":')
+    questions = []
+
+    def accept_the_second(dialog):
+        questions.append(dialog.message)
+        (dialog.dismiss if len(questions) == 1 else dialog.accept)()
+
+    page.on("dialog", accept_the_second)
+    for _ in range(2):
+        page.get_by_role("button", name="Save").click()
+    expect(page.get_by_role("status")).to_contain_text("Saved")
+    zk.sync("/")
+    assert zk.exists("/settings").version == 1 and len(questions) == 2 and "no longer valid JSON" in questions[0]
+
+
+def test_system_znodes_offer_no_delete(ensemble, visit):
+    page = visit(f"{ensemble.console}#/tree/zookeeper/config")
+    expect(page.get_by_role("button", name="Create child")).to_be_visible()
+    expect(page.get_by_role("button", name="Delete")).to_have_count(0)
+
+
 def test_sequential_children_come_newest_first_and_live(ensemble, zk, visit):
     zk.create("/queue")
     for prefix in "bca":
@@ -131,6 +170,8 @@ def test_a_phone_shows_the_znode_first_and_hides_no_column(ensemble, zk, visit):
         pending.get()
     page = visit(f"{ensemble.console}#/tree{path}", viewport={"width": 375, "height": 667})
     expect(page.get_by_role("textbox", name="Data")).to_be_in_viewport()
+    page.get_by_role("button", name="Edit ACL").click()
+    expect(page.get_by_label("Scheme")).to_be_in_viewport()
     overflowing = "[document.documentElement, ...document.querySelectorAll('.scrolled')].filter(e => e.scrollWidth > e.clientWidth).length"
     for view, shown in (("Tree", ".children"), ("Sessions", "tbody tr"), ("Requests", "[data-label='Reads/s']"), ("Ensemble", ".server")):
         page.get_by_role("link", name=view, exact=True).click()

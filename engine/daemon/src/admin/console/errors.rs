@@ -12,9 +12,10 @@ impl From<ErrorCode> for Rejection {
     fn from(code: ErrorCode) -> Rejection {
         let (status, reason) = match code {
             ErrorCode::NoNode => (Status::NOT_FOUND, "the znode does not exist"),
-            ErrorCode::NoAuth => {
-                (Status::FORBIDDEN, "permission denied: the znode's ACL does not allow this operation")
-            }
+            ErrorCode::NoAuth => (
+                Status::FORBIDDEN,
+                "permission denied: the znode's ACL does not allow this; log in as a user it allows",
+            ),
             ErrorCode::SessionClosedRequireSaslAuth => {
                 (Status::FORBIDDEN, "this server requires authentication: log in first")
             }

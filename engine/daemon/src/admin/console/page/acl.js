@@ -1,6 +1,6 @@
 // The ACL of a znode, and its editor.
 
-import { notify, openDialog, reported } from "./dialogs.js";
+import { notifyChange, openDialog, reported } from "./dialogs.js";
 import { draw, h } from "./dom.js";
 import { change, user } from "./server.js";
 import { button, callout, card, note } from "./widgets.js";
@@ -132,7 +132,7 @@ export class AclCard {
         this.#isSaving = false;
       }
       this.discard();
-      notify(`Saved the ACL of ${path}.`);
+      notifyChange(path, `Saved the ACL of ${path}.`);
     };
     const { permissions } = await change("set-acl", { ...body, dryRun: true });
     const loses = (/** @type {string} */ letter) => before.includes(letter) && !permissions.includes(letter);

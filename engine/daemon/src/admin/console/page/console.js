@@ -1,13 +1,13 @@
 // The console's frame: chooses the view by the address, and keeps it up to date.
 
-import { clearNotice, describeDialog, describeNotice } from "./dialogs.js";
+import { clearNotice, describeDialog, describeNotice, undos } from "./dialogs.js";
 import { draw, h, mount } from "./dom.js";
 import { ensembleView } from "./ensemble.js";
 import { describeUser } from "./login.js";
 import { requestsView } from "./requests.js";
 import { messageOf } from "./server.js";
 import { sessionsView } from "./sessions.js";
-import { describeBanner, ensemble, health, refreshStatus } from "./status.js";
+import { describeBanner, ensemble, health, isDisconnected, refreshStatus } from "./status.js";
 import { treeView } from "./tree.js";
 import { icon } from "./widgets.js";
 import { drafts } from "./znode.js";
@@ -29,7 +29,7 @@ const VIEWS = [
   { name: "requests", text: "Requests", create: requestsView },
 ];
 const STATUS_MS = 2_000;
-/** A slow refresh is repeated less often, so that an open console does not add to an overload. */
+/** A slow refresh of a view is repeated less often, so that an open console does not add to an overload. */
 const SLOWDOWN = 3;
 const MAX_INTERVAL_MS = 30_000;
 
@@ -40,7 +40,7 @@ let current = { name: "", view: ensembleView(), failure: "" };
 /**
  * Repeats a task while the page is visible. Returns a function that runs it at once.
  * @param {() => Promise<void>} task
- * @param {() => number} intervalMs
+ * @param {(tookMs: number) => number} intervalMs
  */
 function repeat(task, intervalMs) {
   let [timer, runs] = [0, 0];
@@ -51,8 +51,7 @@ function repeat(task, intervalMs) {
     await task();
     draw();
     if (own === runs && !document.hidden) {
-      const backoff = Math.min(SLOWDOWN * (performance.now() - began), MAX_INTERVAL_MS);
-      timer = setTimeout(run, Math.max(intervalMs(), backoff));
+      timer = setTimeout(run, intervalMs(performance.now() - began));
     }
   };
   document.addEventListener("visibilitychange", () => document.hidden || run());
@@ -64,7 +63,7 @@ const refreshView = repeat(
     const own = current;
     own.failure = await own.view.refresh().then(() => "", messageOf);
   },
-  () => current.view.intervalMs(),
+  (tookMs) => Math.max(current.view.intervalMs(), Math.min(SLOWDOWN * tookMs, MAX_INTERVAL_MS)),
 );
 
 /**
@@ -99,6 +98,7 @@ function reset() {
 
 function onLogout() {
   drafts.clear();
+  undos.clear();
   reset();
 }
 
@@ -123,7 +123,8 @@ mount(() => {
   const { name, view, failure } = current;
   const isStale = view.isStale !== undefined && (view.isStale() || ensemble?.serving === false);
   const banner = h("div", { class: "banner" }, describeBanner(isStale, failure));
-  const main = h("main", {}, banner, h("div", { key: name, class: `view ${name}` }, view.describe()));
+  const classes = `view ${name} ${isDisconnected() ? "stale" : ""}`;
+  const main = h("main", {}, banner, h("div", { key: name, class: classes }, view.describe()));
   return [describeSidebar(), main, describeNotice(), describeDialog()];
 });
 
@@ -141,4 +142,8 @@ window.addEventListener("hashchange", () => {
 });
 
 route();
-void repeat(refreshStatus, () => STATUS_MS)();
+// After an outage, the view must not wait out the slowdown that its unanswered request has caused.
+void repeat(
+  () => refreshStatus(refreshView),
+  () => STATUS_MS,
+)();

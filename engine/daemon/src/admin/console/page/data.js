@@ -1,9 +1,9 @@
 // The data of a znode: its formats, and the editor.
 
-import { notify, reported } from "./dialogs.js";
+import { notifyChange, reported } from "./dialogs.js";
 import { draw, h } from "./dom.js";
 import { nameOf, size } from "./format.js";
-import { change, user } from "./server.js";
+import { change, messageOf, user } from "./server.js";
 import { bytesOf, editable, hexOf, indented, propertiesOf, textOf, toBase64, tokensOf } from "./values.js";
 import { button, callout, card, download, facts, note } from "./widgets.js";
 
@@ -52,6 +52,19 @@ function decode(data) {
   return { data, bytes, formats, isBinary: text === null, edit: text === null ? null : editable(text) };
 }
 
+/**
+ * Returns why a text is not JSON; empty if it is.
+ * @param {string} text
+ */
+function jsonFault(text) {
+  try {
+    JSON.parse(text);
+    return "";
+  } catch (error) {
+    return messageOf(error);
+  }
+}
+
 export class DataCard {
   #format = "";
   #decoded = decode(null);
@@ -82,7 +95,12 @@ export class DataCard {
    * @param {Znode} replaced
    */
   async #save(draft, { path, data, stat: { version, czxid, aversion } }) {
-    const stored = decode(draft.base.data).edit?.stored(draft.text) ?? draft.text;
+    const { edit, formats } = decode(draft.base.data);
+    const stored = edit?.stored(draft.text) ?? draft.text;
+    const fault = formats.has("JSON") && jsonFault(stored);
+    if (fault && !window.confirm(`The data is no longer valid JSON: ${fault}. Save it anyway?`)) {
+      return;
+    }
     const saved = toBase64(new TextEncoder().encode(stored));
     this.#isSaving = true;
     draw();
@@ -99,7 +117,7 @@ export class DataCard {
       // The user has typed on meanwhile, which continues from the saved version.
       newer.base = { ...newer.base, data: saved, stat: { ...newer.base.stat, version: version + 1, czxid } };
     }
-    notify(`Saved ${path}.`, async () => {
+    notifyChange(path, `Saved ${path}.`, async () => {
       // Under another ACL, the former data might reach users who could not read it before.
       await change("set", { path, data, version: version + 1, czxid, aversion });
       await this.#onChange();

@@ -1,4 +1,4 @@
-// The modal dialog, and the notice that reports the result of an action.
+// The modal dialog, the notice that reports the result of an action, and the offers to undo changes.
 
 import { draw, h } from "./dom.js";
 import { messageOf } from "./server.js";
@@ -17,10 +17,15 @@ import { button, callout } from "./widgets.js";
 /** @type {(Dialog & {number: number, error?: string, isBusy?: boolean}) | null} */
 let dialog = null;
 let opened = 0;
-/** @type {{text: string, isError: boolean, undo?: () => Promise<unknown>} | null} */
+/** @type {{text: string, isError: boolean} | null} */
 let notice = null;
+/**
+ * The last change of each znode, by path, until it is undone or dismissed. It may hold the only copy of the data.
+ * @type {Map<string, {text: string, undo: () => Promise<unknown>, isBusy: boolean}>}
+ */
+export const undos = new Map();
 
-/** Time after which a notice goes away, unless it reports an error or offers Undo. */
+/** Time after which a notice goes away, unless it reports an error. */
 const NOTICE_MS = 8_000;
 
 /** @param {Dialog} wanted */
@@ -68,7 +73,7 @@ export function describeDialog() {
     h(
       "form",
       { onsubmit },
-      h("h2", {}, own.title),
+      h("h2", { tabindex: own.isBusy !== undefined && -1 }, own.title),
       own.content,
       own.error && callout("bad", own.error),
       h(
@@ -81,19 +86,32 @@ export function describeDialog() {
   );
 }
 
+/** @param {string} text */
+export function notify(text) {
+  const own = { text, isError: false };
+  notice = own;
+  draw();
+  setTimeout(() => notice === own && clearNotice(), NOTICE_MS);
+}
+
 /**
+ * Reports a change of a znode, which ends the offer to undo its previous one.
+ * @param {string} path
  * @param {string} text
  * @param {() => Promise<unknown>} [undo]
  */
-export function notify(text, undo) {
-  const own = { text, isError: false, undo };
-  notice = own;
-  draw();
-  setTimeout(() => notice === own && !undo && clearNotice(), NOTICE_MS);
+export function notifyChange(path, text, undo) {
+  undos.delete(path);
+  if (undo) {
+    undos.set(path, { text, undo, isBusy: false });
+    clearNotice();
+  } else {
+    notify(text);
+  }
 }
 
 /** @param {unknown} error */
-function showError(error) {
+export function showError(error) {
   notice = { text: messageOf(error), isError: true };
   draw();
 }
@@ -112,18 +130,28 @@ export function reported(action) {
 }
 
 export function describeNotice() {
-  const undo = notice?.undo;
-  const revert = async () => {
-    clearNotice();
-    await undo?.();
-  };
+  const dismiss = (/** @type {() => void} */ onclick) =>
+    button("", onclick, { icon: "close", class: "plain", "aria-label": "Dismiss" });
+  const offers = [...undos].reverse().map(([path, offer]) => {
+    const revert = async () => {
+      offer.isBusy = true;
+      clearNotice();
+      await offer.undo().finally(() => {
+        offer.isBusy = false;
+      });
+      notifyChange(path, `Undid the change of ${path}.`);
+    };
+    const discard = () => {
+      undos.delete(path);
+      draw();
+    };
+    const undo = button("Undo", reported(revert), { disabled: offer.isBusy });
+    return h("div", { key: path }, h("span", {}, offer.text), undo, dismiss(discard));
+  });
   return h(
     "div",
-    { id: "notice", role: "status", class: notice?.isError && "bad" },
-    notice && [
-      h("span", {}, notice.text),
-      undo && button("Undo", reported(revert)),
-      button("", clearNotice, { icon: "close", class: "plain", "aria-label": "Dismiss" }),
-    ],
+    { id: "notice", role: "status" },
+    notice && h("div", { class: notice.isError && "bad" }, h("span", {}, notice.text), dismiss(clearNotice)),
+    offers,
   );
 }

@@ -146,12 +146,23 @@ export function mount(describe) {
   describePage = describe;
 }
 
+/** The element that has the focus, or had it last. @type {Element | null} */
+let lastFocused = null;
+document.addEventListener("focusin", () => {
+  lastFocused = document.activeElement;
+});
+
 /** Brings the page up to date with the state. */
 export function draw() {
   const focused = document.activeElement;
   updateChildren(/** @type {Element} */ (document.getElementById("app")), [describePage()]);
-  // An element loses the focus when it moves among its siblings.
-  if (focused instanceof HTMLElement && focused.isConnected && document.activeElement === document.body) {
+  const isGone = lastFocused && (!lastFocused.isConnected || lastFocused.matches(":disabled"));
+  if (isGone && [document.body, lastFocused].includes(document.activeElement)) {
+    // The keyboard continues at the innermost heading that can take the focus, not at the start of the page.
+    const headings = /** @type {HTMLElement[]} */ ([...document.querySelectorAll(":is(h1, h2)[tabindex]")]);
+    headings.at(-1)?.focus({ preventScroll: true });
+  } else if (focused instanceof HTMLElement && focused.isConnected && document.activeElement === document.body) {
+    // An element loses the focus when it moves among its siblings.
     focused.focus({ preventScroll: true });
   }
 }

@@ -4,7 +4,7 @@ import { describeChart } from "./charts.js";
 import { h } from "./dom.js";
 import { count, duration, millis, plural, rate, size } from "./format.js";
 import { read } from "./server.js";
-import { ensemble, health } from "./status.js";
+import { ensemble, health, isDisconnected } from "./status.js";
 import { badge, facts, icon, note, pageHead } from "./widgets.js";
 
 /** @typedef {import("./status.js").Ensemble} Ensemble */
@@ -31,7 +31,7 @@ const NOTICEABLE_MS = 500;
 const KEPT = 360;
 
 /** @type {Record<string, string>} */
-const STATES = { away: "unreachable", silent: "not reporting", here: "starting" };
+const STATES = { away: "unreachable", silent: "not reporting", here: "no report yet" };
 
 /**
  * Returns the serving leader, or the standalone server. A deposed one may not know it yet.
@@ -185,6 +185,7 @@ function describeSummary(ensemble) {
   const known = leader?.report ?? reports[0];
   const total = (/** @type {(report: Report) => number} */ of) => reports.reduce((sum, one) => sum + of(one), 0);
   const { text, tone } = health();
+  const problemCount = problems.length > 0 ? plural(problems.length, "problem") : tone === "good" && "No problems";
   const leaderName = leader
     ? name === null
       ? "Standalone"
@@ -195,7 +196,7 @@ function describeSummary(ensemble) {
   return h(
     "div",
     { class: "summary" },
-    tile("Health", text, known && (problems.length > 0 ? plural(problems.length, "problem") : "No problems"), tone),
+    tile("Health", text, isDisconnected() ? "Problems unknown" : problemCount, tone),
     describeHeadroom(ensemble),
     tile("Leader", leaderName, known && `Epoch ${epochOf(known)}`, quorum.hasQuorum ? "" : "bad"),
     tile("Znodes", known ? count(known.nodes) : "–", known && size(known.dataBytes)),

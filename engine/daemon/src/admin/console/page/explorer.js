@@ -200,6 +200,8 @@ export class Explorer {
     });
     const about = total ? plural(total, "child", "children") : typeof bytes === "number" && size(bytes);
     const onkeydown = (/** @type {KeyboardEvent} */ event) => this.#onKey(event, path, canExpand);
+    // Tab skips the other rows, which the arrow keys reach.
+    const tabindex = isSelected || path === "/" ? 0 : -1;
     return h(
       "li",
       { key: name },
@@ -207,7 +209,7 @@ export class Explorer {
         "div",
         { class: isSelected ? "row selected" : "row" },
         canExpand ? toggle : h("span", { class: `leaf ${kind ?? ""}` }),
-        h("a", { href: addressOf(path), title: name, "aria-current": isSelected && "true", onkeydown }, name),
+        h("a", { href: addressOf(path), title: name, "aria-current": isSelected && "true", tabindex, onkeydown }, name),
         readable === false
           ? h("small", { title: "You have no permission to read this znode" }, icon("lock"))
           : h("small", {}, kind && kind !== "persistent" && !total ? kind : about),

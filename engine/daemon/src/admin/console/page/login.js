@@ -2,7 +2,7 @@
 
 import { openDialog, reported } from "./dialogs.js";
 import { h } from "./dom.js";
-import { logIn, logOut, user } from "./server.js";
+import { isLoggedIn, logIn, logOut, user } from "./server.js";
 import { button, callout, note } from "./widgets.js";
 
 /** @param {() => void} onLogin */
@@ -32,7 +32,6 @@ function openLogin(onLogin) {
 export function describeUser(onLogin, onLogout) {
   const names = user.identities.map(({ scheme, name }) => `${name} (${scheme})`);
   const shown = names.join(", ");
-  const isLoggedIn = user.super || user.identities.some(({ scheme }) => scheme !== "x509");
   const leave = reported(() => logOut().then(onLogout));
   return h(
     "div",
@@ -42,10 +41,10 @@ export function describeUser(onLogin, onLogout) {
       { title: shown },
       shown || "Anonymous",
       user.super && h("small", {}, "Super user"),
-      isLoggedIn && user.needsSasl && h("small", {}, "The tree needs a SASL login"),
+      isLoggedIn() && user.needsSasl && h("small", {}, "The tree needs a SASL login"),
       !user.mayWrite && h("small", {}, "Read-only console"),
     ),
-    (!isLoggedIn || user.needsSasl) && button("Log in", () => openLogin(onLogin)),
-    isLoggedIn && button("Log out", leave),
+    (!isLoggedIn() || user.needsSasl) && button("Log in", () => openLogin(onLogin)),
+    isLoggedIn() && button("Log out", leave),
   );
 }

@@ -48,6 +48,10 @@ export let user = {
   hasDigest: true,
 };
 
+export function isLoggedIn() {
+  return user.super || user.identities.some(({ scheme }) => scheme !== "x509");
+}
+
 const READ_TIMEOUT_MS = 20_000;
 const CHANGE_TIMEOUT_MS = 90_000;
 

@@ -1,7 +1,9 @@
 // The state of the ensemble, which every view shows: its health, and whether the data may be stale.
 
-import { h } from "./dom.js";
-import { isTransient, messageOf, read, resume } from "./server.js";
+import { showError } from "./dialogs.js";
+import { draw, h } from "./dom.js";
+import { time } from "./format.js";
+import { isLoggedIn, isTransient, messageOf, read, resume } from "./server.js";
 import { callout } from "./widgets.js";
 
 /**
@@ -35,6 +37,7 @@ import { callout } from "./widgets.js";
  * @property {boolean} votes
  * @property {number | null} weight
  * @property {string | null} clientAddress
+ * @property {string | null} console URL of its console.
  * @property {string} state
  * @property {Report | null} report
  */
@@ -43,35 +46,81 @@ import { callout } from "./widgets.js";
  * @property {number} own
  * @property {string | null} name Null for a standalone server.
  * @property {boolean} serving
+ * @property {boolean} hasSession The server knows the login session of this page.
  * @property {{voters: number, up: number, hasQuorum: boolean, tolerates: number | null, weighted: boolean, oracle: boolean}} quorum
  * @property {{what: string, help: string, isNote: boolean}[]} problems
  * @property {Server[]} servers
  */
+
+/** Age at which the page is stale, even if its request has not failed yet. */
+const STALE_MS = 5_000;
+/** Time that each request gets, also after the page was hidden. */
+const GRACE_MS = 1_500;
 
 /** @type {Ensemble | null} */
 export let ensemble = null;
 /** Why the last refresh has failed; empty if it has not. */
 let failure = "";
 let needsSession = true;
+let updatedAt = Date.now();
+/** URLs of consoles by server ID. They outlast the servers' reports. @type {Map<number, string>} */
+const consoles = new Map();
 
 // While the page was hidden, the session may have expired, or another tab may have logged in or out.
 document.addEventListener("visibilitychange", () => {
   needsSession = true;
 });
 
-export async function refreshStatus() {
+/** @param {() => unknown} onReconnect */
+export async function refreshStatus(onReconnect) {
+  const markStale = () => {
+    failure ||= "The server is not responding";
+    draw();
+  };
+  const timer = setTimeout(markStale, Math.max(GRACE_MS, updatedAt + STALE_MS - Date.now()));
   try {
     if (needsSession) {
-      await resume();
-      needsSession = false;
+      await resumeSession();
     }
-    ensemble = await read("ensemble");
-    failure = "";
+    /** @type {Ensemble} */
+    const answer = await read("ensemble");
+    for (const server of answer.servers) {
+      if (server.console) {
+        consoles.set(server.id, server.console);
+      }
+    }
+    needsSession = !answer.hasSession && isLoggedIn();
+    if (failure) {
+      void onReconnect();
+    }
+    [ensemble, updatedAt, failure] = [answer, Date.now(), ""];
   } catch (error) {
     // A server that has restarted knows no login sessions.
     needsSession ||= isTransient(error);
     failure = messageOf(error);
+  } finally {
+    clearTimeout(timer);
   }
+}
+
+async function resumeSession() {
+  const wasLoggedIn = isLoggedIn();
+  await resume();
+  needsSession = false;
+  if (wasLoggedIn && !isLoggedIn()) {
+    showError("you were logged out, because the server has restarted or the login has expired: log in again");
+  }
+}
+
+/** Returns true if everything on the page is old. */
+export function isDisconnected() {
+  return failure !== "";
+}
+
+function describeOtherConsoles() {
+  const others = ensemble?.servers.filter(({ id }) => id !== ensemble?.own && consoles.has(id)) ?? [];
+  const links = others.map(({ id }) => [" ", h("a", { href: consoles.get(id) + location.hash }, `Server ${id}`)]);
+  return links.length > 0 && [" Other consoles:", links];
 }
 
 /** Returns the health in a few words, and its tone. */
@@ -98,12 +147,19 @@ export function health() {
  */
 export function describeBanner(isStale, viewFailure) {
   if (failure || viewFailure) {
-    return callout("bad", h("strong", {}, `${failure || viewFailure}.`), " The data shown may be stale. Retrying…");
+    const age =
+      failure && ensemble ? ` The data shown is stale, from ${time(updatedAt)}.` : " The data shown may be stale.";
+    return callout("bad", h("strong", {}, `${failure || viewFailure}.`), age, " Retrying…", describeOtherConsoles());
   }
   if (isStale) {
     const reason = ensemble?.quorum.hasQuorum === false && ensemble.servers.length > 1 ? ": it has no quorum" : "";
     const advice = " It shows its last known state, including ephemeral znodes whose sessions may have expired.";
-    return callout("bad", h("strong", {}, `Stale data. This server is not serving clients${reason}.`), advice);
+    return callout(
+      "bad",
+      h("strong", {}, `Stale data. This server is not serving clients${reason}.`),
+      advice,
+      describeOtherConsoles(),
+    );
   }
   return null;
 }

@@ -25,7 +25,8 @@ export function treeView() {
   };
   const onsubmit = async (/** @type {SubmitEvent} */ event) => {
     event.preventDefault();
-    const text = String(new FormData(/** @type {HTMLFormElement} */ (event.target)).get("text"));
+    const typed = String(new FormData(/** @type {HTMLFormElement} */ (event.target)).get("text"));
+    const text = typed.trim().replace(/(?<=.)\/+$/, "");
     const own = { summary: "Searching…", paths: [] };
     search = own;
     draw();

@@ -73,7 +73,7 @@ export function card(title, tools, ...content) {
  * @param {Child[]} tools
  */
 export function pageHead(title, ...tools) {
-  return h("div", { class: "page-head" }, h("h1", {}, title), tools);
+  return h("div", { class: "page-head" }, h("h1", { tabindex: -1 }, title), tools);
 }
 
 /**

@@ -2,7 +2,7 @@
 
 import { AclCard, isMasked } from "./acl.js";
 import { DataCard } from "./data.js";
-import { notify, openDialog, reported } from "./dialogs.js";
+import { notify, notifyChange, openDialog, reported } from "./dialogs.js";
 import { draw, h } from "./dom.js";
 import { addressOf, childOf, count, parentOf, plural, size, time } from "./format.js";
 import { change, isTransient, messageOf, RequestError, read, user } from "./server.js";
@@ -41,6 +41,7 @@ import { badge, button, callout, card, facts, linkToSession, note } from "./widg
 export const drafts = new Map();
 
 const WATCHERS_MS = 6_000;
+const UNDELETABLE = ["/", "/zookeeper", "/zookeeper/config", "/zookeeper/quota"];
 
 /** @param {string} text */
 async function copy(text) {
@@ -132,6 +133,9 @@ export class ZnodePanel {
 
   #createChild() {
     const submit = async (/** @type {Record<string, string>} */ { name = "", data = "" }) => {
+      if (name.includes("/")) {
+        throw new Error("a name cannot contain a slash: select the parent first");
+      }
       const path = childOf(this.path, name);
       await change("create", { path, data: toBase64(new TextEncoder().encode(data)) });
       /** @type {Znode | null} */
@@ -142,7 +146,7 @@ export class ZnodePanel {
         await change("delete", { path, version: 0, czxid: created?.stat.czxid });
         await this.#goTo(this.path);
       };
-      notify(`Created ${path}.`, created?.kind === "persistent" ? undo : undefined);
+      notifyChange(path, `Created ${path}.`, created?.kind === "persistent" ? undo : undefined);
     };
     openDialog({
       title: "Create child",
@@ -179,7 +183,7 @@ export class ZnodePanel {
       await change("create", { path, data, acl });
       await this.#goTo(path);
     };
-    notify(`Deleted ${path}.`, obstacle ? undefined : undo);
+    notifyChange(path, `Deleted ${path}.`, obstacle ? undefined : undo);
   }
 
   async #afterDeletion() {
@@ -209,7 +213,7 @@ export class ZnodePanel {
           { icon: "download" },
         ),
       user.mayWrite &&
-        path !== "/" &&
+        !UNDELETABLE.includes(path) &&
         (node.stat.numChildren === 0
           ? button(
               "Delete",
@@ -225,7 +229,7 @@ export class ZnodePanel {
       h(
         "div",
         { class: "title" },
-        h("h2", { class: "mono", "aria-label": path }, crumbs),
+        h("h2", { class: "mono", "aria-label": path, tabindex: -1 }, crumbs),
         button("", copyPath, { icon: "copy", class: "plain", "aria-label": "Copy path", title: "Copy path" }),
         node && badge(node.ttlMs === null ? node.kind : `TTL ${count(node.ttlMs)} ms`),
       ),
