@@ -136,11 +136,12 @@ fn doctor_examines_the_host_and_leaves_no_files() {
     let expected = if has("error") { 4 } else { 3 * i32::from(has("warning")) };
     assert_eq!(status, Some(expected), "{report:#}");
     let timed = report["facts"]["log"].as_array().unwrap();
-    let drivers: Vec<&str> = timed.iter().map(|timing| timing["driver"].as_str().unwrap()).collect();
-    assert_eq!(drivers, ["uring-dsync", "uring-fdatasync", "thread"]);
-    // A driver may be missing, and slow measurements are cut short.
-    let writes: Vec<u64> = timed.iter().map(|timing| timing["writes"].as_u64().unwrap()).collect();
-    assert!(writes.iter().all(|writes| *writes <= 12) && writes.iter().any(|writes| *writes > 0), "{timed:?}");
+    let [timing] = &timed[..] else { panic!("{timed:?}") };
+    assert!(timing["driver"] == "uring-dsync" || timing["driver"] == "thread", "{timing}");
+    // A slow measurement is cut short.
+    assert!((1..=12).contains(&timing["writes"].as_u64().unwrap()), "{timing}");
+    let (_, configured) = examine(dir.path(), &["--writes", "1", "--set", "log.driver=thread"]);
+    assert!(found(&configured, "log writes").1.contains("with thread"), "{configured:#}");
     assert_eq!(found(&report, "configuration"), ("ok", "valid"));
     assert!(found(&report, "directory").1.contains("will be created"), "{report:#}");
     assert!(report["recommendation"]["settings"].as_array().unwrap().iter().any(|one| one["key"] == "log.driver"));

@@ -22,7 +22,7 @@ use crate::writer::{LogOp, Urgency};
 
 /// Returns true if the calling executor can write a log in this directory through io_uring. Otherwise it logs why the
 /// driver `thread` is used instead.
-pub(crate) fn probe_uring(disk: &FsDisk) -> bool {
+pub fn probe_uring(disk: &FsDisk) -> bool {
     let reason = uring::unsupported_reason(disk);
     if let Some(reason) = &reason {
         tracing::info!("{reason}: falling back to a thread for transaction log writes");

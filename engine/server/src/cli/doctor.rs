@@ -41,11 +41,11 @@ Examples:
 
 The checks cover io_uring, the kernel, the clock and the tuned profile; CPUs, their frequency, quotas and other load; memory, swap and
 huge pages; the file system, direct I/O, write cache, I/O scheduler and free space of the data and log directories;
-transaction log write latency with each driver; resource limits, including those of the systemd unit; and whether the
-server's ports are free and the other servers are reachable. Each finding says what was found, why it matters and
-what to do.
+transaction log write latency with the configured driver; resource limits, including those of the systemd unit; and
+whether the server's ports are free and the other servers are reachable. Each finding says what was found, why it
+matters and what to do.
 
-The command changes nothing. To measure write latency, it writes about 50 MiB to a temporary directory next to the
+The command changes nothing. To measure write latency, it writes about 16 MiB to a temporary directory next to the
 transaction log, and then removes it.
 
 Severities: an error means that the server will not start or cannot keep its guarantees, a warning that it is slower
@@ -66,7 +66,7 @@ pub(super) struct Arguments {
     /// Lowest severity that causes a non-zero exit status
     #[arg(long, value_name = "SEVERITY", default_value = "error", value_parser = ["warning", "error"])]
     fail_if: String,
-    /// Number of transaction log writes to time with each driver, for at most 15 s; 0 skips the test and writes nothing
+    /// Number of transaction log writes to time, for at most 15 s; 0 skips the test and writes nothing
     #[arg(long, value_name = "N", default_value_t = 300, value_parser = value_parser!(u32).range(0..=100_000))]
     writes: u32,
     /// The systemd unit that starts the server

@@ -23,7 +23,7 @@ pub(crate) use finding::Severity;
 use facts::{Facts, Requirements};
 use finding::Finding;
 use recommend::Recommendation;
-use ringkeeper_config::{Config, Problems};
+use ringkeeper_config::{Config, DriverKind, Problems};
 use ringkeeper_host::procfs::Host;
 use serde::Serialize;
 use std::path::PathBuf;
@@ -44,7 +44,7 @@ pub(crate) struct DoctorOptions {
     pub(crate) log_dir: PathBuf,
     /// Systemd unit that starts the server.
     pub(crate) unit: String,
-    /// Maximum number of writes that are timed with each of the log's drivers; 0 skips the test.
+    /// Maximum number of writes that are timed; 0 skips the test.
     pub(crate) writes: u32,
     /// Ends the timing early once it is true.
     pub(crate) stop: Arc<AtomicBool>,
@@ -80,8 +80,9 @@ fn measure_log_latency(facts: &mut Facts, options: &DoctorOptions, progress: imp
     if options.writes == 0 {
         return;
     }
-    match timing::measure(storage.examined.as_ref(), options.writes, &options.stop, progress) {
-        Ok(timings) => facts.log = timings,
+    let driver = options.config.as_ref().map_or(DriverKind::Auto, |(config, _)| config.log.driver);
+    match timing::measure(storage.examined.as_ref(), driver, options.writes, &options.stop, progress) {
+        Ok(timing) => facts.log = vec![timing],
         Err(error) => facts.log_failure = Some(format!("{error:#}")),
     }
 }

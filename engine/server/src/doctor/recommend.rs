@@ -1,15 +1,11 @@
 //! Recommends a configuration for a host, with reasons.
 
 use super::facts::{Facts, Reachability};
-use super::rules::{TIMEOUT_STEP_MS, fastest_driver};
-use super::timing::Percentiles;
+use super::rules::TIMEOUT_STEP_MS;
 use super::units::format_micros;
 use ringkeeper_config::Profile;
 use serde::Serialize;
 
-/// Another driver is recommended only if its writes take less than this share of the time with uring-dsync, the first
-/// choice of `auto`. The margin makes up for the higher CPU use of the other drivers (bench-results/README.md).
-const DRIVER_SWITCH_RATIO: f64 = 0.6;
 /// With fewer cores, pinning leaves too few for the executors and background work.
 const DEDICATED_CORES: usize = 5;
 /// With less memory than this a smaller history for followers is recommended.
@@ -46,8 +42,7 @@ pub(super) struct Advice {
 
 pub(super) fn recommend(facts: &Facts) -> Recommendation {
     let (profile, reason) = choose_profile(facts);
-    let mut settings = vec![log_driver(facts)];
-    settings.extend(batching());
+    let mut settings = Vec::from(log_settings());
     if profile == Profile::Dedicated {
         let reason = "pins the executors if there are enough CPUs; use it only if no other process needs them";
         settings.push(advice("profile", profile.name(), reason));
@@ -82,45 +77,12 @@ fn may_share_cpus(facts: &Facts) -> bool {
     facts.kernel.container.is_some() || facts.cpus.quota.is_some()
 }
 
-fn log_driver(facts: &Facts) -> Advice {
-    let driver = |value, reason: String| advice("log.driver", value, reason);
-    if facts.log_storage().is_some_and(|storage| storage.direct == Some(false)) {
-        return driver("auto", "the file system does not support direct I/O, so auto selects the thread driver".into());
-    }
-    if facts.kernel.uring.errno.is_some() {
-        return driver("auto", "io_uring is not available, so auto selects the thread driver".into());
-    }
-    let median = |name| facts.log.iter().find(|timing| timing.driver == name)?.latency_us.map(|times| times.p50);
-    let (Some(default_p50), Some((name, Percentiles { p50, .. }))) =
-        (median("uring-dsync"), fastest_driver(&facts.log))
-    else {
-        return driver("auto", "this is the default; write latency was not measured".into());
-    };
-    if facts.cpus.are_busy() {
-        let reason = "this is the default; the CPUs were busy during the measurement, so the results say little about \
-                   the disk";
-        return driver("auto", reason.into());
-    }
-    if p50 < default_p50 * DRIVER_SWITCH_RATIO {
-        let reason = format!(
-            "median write latency is {} with this driver, compared with {} with uring-dsync",
-            format_micros(p50),
-            format_micros(default_p50)
-        );
-        return driver(name, reason);
-    }
-    let thread =
-        median("thread").map_or(String::new(), |us| format!(" and {} with the thread driver", format_micros(us)));
-    let reason = format!(
-        "median write latency is {} with uring-dsync{thread}; auto selects uring-dsync if the kernel supports it",
-        format_micros(default_p50)
-    );
-    driver("auto", reason)
-}
-
-/// Recommends limits for the log's batches, as measured in bench-results/README.md.
-fn batching() -> [Advice; 2] {
+/// Recommends the log's driver and the limits for its batches, as measured in bench-results/README.md.
+fn log_settings() -> [Advice; 3] {
     [
+        advice("log.driver", "auto", {
+            "selects uring-dsync if the kernel and the file system support it, and otherwise the thread driver"
+        }),
         advice("log.batch.max.delay.us", 0, {
             "transactions that arrive during one fsync form the next batch (group commit); a delay only adds latency \
              to every write"
@@ -140,7 +102,7 @@ fn history_size(facts: &Facts) -> Option<Advice> {
 }
 
 fn snapshot_rate(facts: &Facts) -> Option<Advice> {
-    let (_, times) = fastest_driver(&facts.log)?;
+    let times = facts.log.first()?.latency_us?;
     let reason = format!(
         "median write latency is {}: limit the snapshot rate to leave disk bandwidth for the transaction log",
         format_micros(times.p50)
@@ -164,7 +126,7 @@ fn failure_timeout(facts: &Facts) -> Option<Advice> {
 mod tests {
     use super::*;
     use crate::doctor::facts::{Peer, Recorded, Requirements};
-    use crate::doctor::timing::Timing;
+    use crate::doctor::timing::{Percentiles, Timing};
 
     fn machine(text: &str) -> Facts {
         let mut facts = Facts::read(&Recorded::parse(text), Requirements::default(), "ringkeeper.service");
@@ -197,17 +159,10 @@ mod tests {
     }
 
     #[test]
-    fn other_log_driver_is_recommended_only_if_clearly_faster() {
+    fn log_driver_is_not_chosen_by_a_measurement() {
         let mut facts = machine(include_str!("fixtures/virtual-machine.txt"));
         assert_eq!(value(&facts, "log.driver").unwrap(), "auto", "nothing was measured");
-        facts.log = vec![timed("uring-dsync", 200.0), timed("uring-fdatasync", 180.0), timed("thread", 250.0)];
-        assert_eq!(value(&facts, "log.driver").unwrap(), "auto");
-        facts.log[2] = timed("thread", 110.0);
-        assert_eq!(value(&facts, "log.driver").unwrap(), "thread");
-        facts.cpus.load = Some(2.0);
-        assert_eq!(value(&facts, "log.driver").unwrap(), "auto", "measured while others had the cores");
-        facts.cpus.load = None;
-        facts.storage[0].direct = Some(false);
+        facts.log = vec![timed("thread", 110.0)];
         assert_eq!(value(&facts, "log.driver").unwrap(), "auto");
     }
 

@@ -1,5 +1,5 @@
-//! Measures durable write latency with each driver of the transaction log. It runs the real log in a temporary
-//! directory on the server's disk, with one small transaction in flight.
+//! Measures durable write latency with the configured driver of the transaction log. It runs the real log in a
+//! temporary directory on the server's disk, with one small transaction in flight.
 
 use anyhow::{Context, Result, bail};
 use ringkeeper_config::driver_name;
@@ -9,6 +9,7 @@ use ringkeeper_daemon::executor;
 use ringkeeper_host::scratch::private_dir;
 use ringkeeper_txnlog::config::{DriverKind, LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::disk::FsDisk;
+use ringkeeper_txnlog::driver::probe_uring;
 use ringkeeper_txnlog::epochs::Epochs;
 use ringkeeper_txnlog::recovery::{Dirs, Ignore, Recovery};
 use ringkeeper_txnlog::{Log, LogEvent};
@@ -19,12 +20,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
-/// The drivers to time. `auto` is left out, because it selects one of them.
-const DRIVERS: [DriverKind; 3] = [DriverKind::UringDsync, DriverKind::UringFdatasync, DriverKind::Thread];
-/// Number of rounds that each driver gets. The drivers alternate, so that a machine whose speed drifts affects all
-/// alike.
-const ROUNDS: u32 = 6;
-/// No timed write starts after this time, counted for all drivers together. A write in progress is not interrupted.
+/// Progress is reported after this many writes, and after the last one.
+const PROGRESS_STEP: u32 = 50;
+/// No timed write starts after this time. A write in progress is not interrupted.
 const MAX_DURATION: Duration = Duration::from_secs(15);
 /// The disk is considered hung if no progress is reported for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -66,29 +64,28 @@ impl Percentiles {
     }
 }
 
-/// Times up to `writes` writes with each driver in `dir`; fewer after `stop` or `MAX_DURATION`. `progress` gets the
-/// number of finished writes, and the total. A driver's error is reported in its `Timing`. After a stall, this function
-/// fails and leaves the measuring thread running.
+/// Times up to `writes` writes in `dir`; fewer after `stop` or `MAX_DURATION`. `progress` gets the number of finished
+/// writes, and the total. The driver's error is reported in the `Timing`. After a stall, this function fails and leaves
+/// the measuring thread running.
 pub(super) fn measure(
     dir: &Path,
+    driver: DriverKind,
     writes: u32,
     stop: &Arc<AtomicBool>,
     mut progress: impl FnMut(u32, u32),
-) -> Result<Vec<Timing>> {
+) -> Result<Timing> {
     let scratch =
         private_dir(dir, ".ringkeeper-doctor").with_context(|| format!("cannot write to {}", dir.display()))?;
     let (path, stop) = (scratch.path().to_path_buf(), Arc::clone(stop));
     let (sender, receiver) = channel();
     let thread = std::thread::spawn(move || {
-        executor::run_to_completion(
-            "doctor",
-            move || async move { measure_drivers(&path, writes, &stop, &sender).await },
-        )
+        executor::run_to_completion("doctor", move || async move {
+            measure_driver(&path, driver, writes, &stop, &sender).await
+        })
     });
-    let total = writes * DRIVERS.len() as u32;
     loop {
         match receiver.recv_timeout(STALL_TIMEOUT) {
-            Ok(done) => progress(done, total),
+            Ok(done) => progress(done, writes),
             // The thread has finished or panicked.
             Err(RecvTimeoutError::Disconnected) => break,
             Err(RecvTimeoutError::Timeout) => {
@@ -104,47 +101,44 @@ pub(super) fn measure(
     }
 }
 
-async fn measure_drivers(dir: &Path, writes: u32, stop: &AtomicBool, sender: &Sender<u32>) -> Vec<Timing> {
+async fn measure_driver(dir: &Path, kind: DriverKind, writes: u32, stop: &AtomicBool, sender: &Sender<u32>) -> Timing {
+    let kind = match kind {
+        DriverKind::Auto if FsDisk::open(dir).is_ok_and(|disk| probe_uring(&disk)) => DriverKind::UringDsync,
+        DriverKind::Auto => DriverKind::Thread,
+        kind => kind,
+    };
+    let (latencies_us, unavailable) = match time_writes(dir, kind, writes, stop, sender).await {
+        Ok(latencies_us) => (latencies_us, None),
+        Err(error) => (Vec::new(), Some(format!("{error:#}"))),
+    };
+    let writes = latencies_us.len();
+    Timing { driver: driver_name(kind), writes, latency_us: Percentiles::from_samples(latencies_us), unavailable }
+}
+
+/// Returns the latency of each write, in microseconds.
+async fn time_writes(
+    dir: &Path,
+    kind: DriverKind,
+    writes: u32,
+    stop: &AtomicBool,
+    sender: &Sender<u32>,
+) -> Result<Vec<f64>> {
     let started_at = std::time::Instant::now();
-    let mut logs = Vec::new();
-    for kind in DRIVERS {
-        let name = driver_name(kind);
-        logs.push((name, TimedLog::open(&dir.join(name), kind).await));
-    }
-    let mut done = 0;
-    for round in 0..ROUNDS {
-        // The rounds add up to `writes`, even if it is not a multiple of `ROUNDS`.
-        let writes_before = |round: u32| writes * round / ROUNDS;
-        for (_, log) in &mut logs {
-            for _ in writes_before(round)..writes_before(round + 1) {
-                // The flag guards no other data, so relaxed ordering is enough.
-                if stop.load(Ordering::Relaxed) || started_at.elapsed() > MAX_DURATION {
-                    break;
-                }
-                if let Ok(timed) = log
-                    && let Err(error) = timed.write().await
-                {
-                    *log = Err(error);
-                }
-                done += 1;
-            }
+    let mut timed = TimedLog::open(&dir.join(driver_name(kind)), kind).await?;
+    for done in 1..=writes {
+        // The flag guards no other data, so relaxed ordering is enough.
+        if stop.load(Ordering::Relaxed) || started_at.elapsed() > MAX_DURATION {
+            break;
+        }
+        timed.write().await?;
+        if done.is_multiple_of(PROGRESS_STEP) || done == writes {
             // The receiver is gone if it has timed out.
             let _ = sender.send(done);
         }
     }
-    let mut timings = Vec::new();
-    for (driver, log) in logs {
-        timings.push(match log {
-            Ok(timed) => {
-                let (writes, latency_us) = (timed.latencies_us.len(), Percentiles::from_samples(timed.latencies_us));
-                // The log is deleted anyway, so an error while closing does no harm.
-                let _ = timed.log.close(now).await;
-                Timing { driver, writes, latency_us, unavailable: None }
-            }
-            Err(error) => Timing { driver, writes: 0, latency_us: None, unavailable: Some(format!("{error:#}")) },
-        });
-    }
-    timings
+    // The log is deleted anyway, so an error while closing does no harm.
+    let _ = timed.log.close(now).await;
+    Ok(timed.latencies_us)
 }
 
 /// Log that is timed.
@@ -243,24 +237,27 @@ mod tests {
     }
 
     #[test]
-    fn every_driver_is_timed_and_no_file_is_left() {
+    fn the_configured_driver_is_timed_and_no_file_is_left() {
+        use DriverKind::{Auto, Thread, UringDsync, UringFdatasync};
         let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
-        let mut last = (0, 0);
-        let timings = measure(dir.path(), 13, &Arc::default(), |done, total| last = (done, total)).unwrap();
-        assert_eq!(timings.iter().map(|timing| timing.driver).collect::<Vec<_>>(), DRIVERS.map(driver_name));
         let has_io_uring = crate::available::has_io_uring("the timing of the log drivers");
-        for timing in &timings {
-            let is_timed = has_io_uring || timing.driver == driver_name(DriverKind::Thread);
-            let expected = if is_timed { (13, false) } else { (0, true) };
-            assert_eq!((timing.writes, timing.unavailable.is_some()), expected, "{timing:?}");
+        let selected = if has_io_uring { UringDsync } else { Thread };
+        for (configured, used) in
+            [(Auto, selected), (UringDsync, UringDsync), (UringFdatasync, UringFdatasync), (Thread, Thread)]
+        {
+            let mut last = (0, 0);
+            let timing =
+                measure(dir.path(), configured, 13, &Arc::default(), |done, total| last = (done, total)).unwrap();
+            assert_eq!(timing.driver, driver_name(used));
+            let expected = if has_io_uring || used == Thread { (13, false, (13, 13)) } else { (0, true, (0, 0)) };
+            assert_eq!((timing.writes, timing.unavailable.is_some(), last), expected, "{timing:?}");
+            assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
         }
-        assert_eq!(last, (39, 39));
-        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
     }
 
     #[test]
     fn error_names_the_missing_directory() {
-        let error = measure(Path::new("/nowhere/at all"), 1, &Arc::default(), |_, _| {}).unwrap_err();
+        let error = measure(Path::new("/nowhere/at all"), DriverKind::Auto, 1, &Arc::default(), |_, _| {}).unwrap_err();
         assert!(format!("{error:#}").contains("/nowhere/at all"), "{error:#}");
     }
 }

@@ -48,7 +48,7 @@ pub(super) struct Facts {
     pub storage: Vec<Storage>,
     pub limits: Limits,
     pub network: Network,
-    /// Latency of log writes, by driver.
+    /// Latency of log writes with the server's driver, if it was measured. It is a list in `doctor --json`.
     pub log: Vec<Timing>,
     /// Error that ended the timing of log writes.
     pub log_failure: Option<String>,

@@ -4,7 +4,6 @@ use crate::doctor::facts::Facts;
 use crate::doctor::finding::CheckResult;
 use crate::doctor::timing::{Percentiles, Timing};
 use crate::doctor::units::format_micros;
-use ringkeeper_config::{DriverKind, driver_name};
 
 /// Above this median, the disk dominates the latency of writes.
 const SLOW_P50_US: f64 = 5_000.0;
@@ -13,50 +12,18 @@ const SLOW_P99_US: f64 = 20_000.0;
 /// No volatile cache is flushed faster than this: a device that claims it probably ignores the flush.
 const MIN_PLAUSIBLE_FLUSH_US: f64 = 25.0;
 
-/// Returns the driver with the lowest median latency of unpipelined writes, and its times.
-pub(in crate::doctor) fn fastest_driver(timings: &[Timing]) -> Option<(&'static str, Percentiles)> {
-    let timed = timings.iter().filter_map(|timing| Some((timing.driver, timing.latency_us?)));
-    timed.min_by(|(_, a), (_, b)| a.p50.total_cmp(&b.p50))
-}
-
-/// Returns the driver that the server will use, and its times.
-fn configured_driver(facts: &Facts) -> Option<(&'static str, Percentiles)> {
-    let timed = |name: &str| {
-        facts.log.iter().find_map(|timing| Some((timing.driver, timing.latency_us.filter(|_| timing.driver == name)?)))
-    };
-    match facts.requirements.driver {
-        name if name == driver_name(DriverKind::Auto) => {
-            [DriverKind::UringDsync, DriverKind::Thread].map(driver_name).into_iter().find_map(timed)
-        }
-        name => timed(name),
-    }
-}
-
 pub(super) fn log_writes(facts: &Facts) -> Vec<CheckResult> {
-    let failed = facts.log.iter().filter_map(|timing| Some((timing.driver, timing.unavailable.as_ref()?)));
-    let mut results: Vec<CheckResult> = failed.map(|(driver, reason)| describe_failed_driver(driver, reason)).collect();
-    results.extend(facts.log_failure.as_ref().map(|reason| {
-        CheckResult::error(reason.as_str())
+    let unusable =
+        |timing: &Timing| Some(format!("{} cannot be used: {}", timing.driver, timing.unavailable.as_ref()?));
+    let timing = facts.log.first();
+    if let Some(found) = facts.log_failure.clone().or_else(|| unusable(timing?)) {
+        let result = CheckResult::error(found)
             .because("a test write to a transaction log failed, and the server writes its log the same way")
-            .with_fix("check the kernel log: dmesg | tail")
-    }));
-    if let Some((driver, times)) = configured_driver(facts) {
-        results.push(check_latency(facts, driver, times));
-        results.extend(check_flush_plausible(facts, times));
-    }
-    results
-}
-
-fn describe_failed_driver(driver: &str, reason: &str) -> CheckResult {
-    let found = format!("{driver} cannot be used: {reason}");
-    if driver == driver_name(DriverKind::Thread) {
-        return CheckResult::warning(found)
-            .because("this driver needs no special kernel support, so the disk is probably full or failing")
             .with_fix("check the free space and the kernel log: df, dmesg | tail");
+        return vec![result];
     }
-    CheckResult::note(found)
-        .because("the server will not start with this driver; log.driver=auto falls back to the thread driver")
-        .with_fix("use log.driver=auto (the default)")
+    let Some(&Timing { driver, latency_us: Some(times), .. }) = timing else { return Vec::new() };
+    [check_latency(facts, driver, times)].into_iter().chain(check_flush_plausible(facts, times)).collect()
 }
 
 fn check_latency(facts: &Facts, driver: &str, times: Percentiles) -> CheckResult {

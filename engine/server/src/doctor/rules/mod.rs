@@ -13,8 +13,6 @@ mod storage;
 mod tests;
 mod tuned;
 
-pub(super) use log_latency::fastest_driver;
-
 use super::facts::Facts;
 use super::finding::{CheckResult, Finding};
 

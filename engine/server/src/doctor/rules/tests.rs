@@ -230,7 +230,7 @@ fn log_write_latency_and_stalls_are_checked() {
     let with = |p50: f64, p99: f64, max: f64, peers: usize| {
         let mut facts = machine(VIRTUAL_MACHINE);
         facts.requirements.peers = peers;
-        facts.log = vec![timed("thread", p50 * 2.0, p99, max), timed("uring-dsync", p50, p99, max)];
+        facts.log = vec![timed("uring-dsync", p50, p99, max)];
         says(&facts, "log writes")
     };
     let (severity, text) = with(210.0, 900.0, 3_000.0, 2);
@@ -245,26 +245,13 @@ fn log_write_latency_and_stalls_are_checked() {
 }
 
 #[test]
-fn the_disk_is_checked_with_the_driver_that_the_server_will_use() {
-    let mut facts = machine(VIRTUAL_MACHINE);
-    facts.log = vec![timed("uring-dsync", 900.0, 51_000.0, 60_000.0), timed("thread", 300.0, 19_000.0, 20_000.0)];
-    assert_eq!(says(&facts, "log writes").0, Warning);
-    facts.requirements.driver = "thread";
-    assert_eq!(says(&facts, "log writes").0, Ok);
-    facts.requirements.driver = "auto";
-    facts.log[0].latency_us = None;
-    assert!(says(&facts, "log writes").1.contains("with thread"));
-}
-
-#[test]
-fn unavailable_driver_is_a_note_and_a_hung_disk_an_error() {
+fn unusable_driver_and_hung_disk_are_errors() {
     let mut facts = machine(VIRTUAL_MACHINE);
     let unavailable = Some("no direct I/O".to_owned());
     facts.log = vec![Timing { unavailable, latency_us: None, ..timed("uring-dsync", 1.0, 1.0, 1.0) }];
-    assert_eq!(says(&facts, "log writes").0, Note);
-    facts.log[0].driver = "thread";
-    assert_eq!(says(&facts, "log writes").0, Warning, "there is no driver to fall back to");
-    facts.log_failure = Some("the disk hangs".into());
+    let (severity, text) = says(&facts, "log writes");
+    assert!(severity == Error && text.contains("uring-dsync cannot be used: no direct I/O"), "{text}");
+    (facts.log, facts.log_failure) = (Vec::new(), Some("the disk hangs".into()));
     assert_eq!(says(&facts, "log writes").0, Error);
 }
 
