@@ -58,6 +58,7 @@ Ringkeeper looks for system properties where ZooKeeper's start scripts do: in `J
 `java.env` and `zookeeper-env.sh` next to the configuration file. `JAVA_OPTS` in Debian's `environment` file is also
 read, and so are the variables of Java itself: `JAVA_TOOL_OPTIONS`, `JDK_JAVA_OPTIONS` and `_JAVA_OPTIONS`. Only
 ZooKeeper's properties and those of [JAAS files](authentication.md#jaas-files) are used; other JVM options are ignored.
+Those whose effect you would miss cause a warning: a Java agent, a JMX port, and revocation checks of certificates.
 
 The files are parsed, not executed. An option that depends on a command's output, or is set inside a condition, is
 ignored with a warning.

@@ -30,6 +30,12 @@ const AUTOCREATE_DISABLE_VARIABLE: &str = "ZOO_DATADIR_AUTOCREATE_DISABLE";
 /// Scripts next to the configuration file, in the order in which they are read: Debian's first, then those of
 /// `zkEnv.sh`.
 const SCRIPTS: [&str; 3] = ["environment", "zookeeper-env.sh", "java.env"];
+/// Beginnings of the JVM's own flags whose effect an operator would miss, each with what to use instead.
+const MISSED_FLAGS: [(&str, &str); 3] = [
+    ("-javaagent", "if it is the JMX exporter, scrape /metrics on admin.serverPort or metricsProvider.httpPort"),
+    ("-Dcom.sun.management.jmxremote.port", "read the metrics from /metrics or mntr instead of JMX"),
+    ("-Dcom.sun.net.ssl.checkRevocation=true", "ssl.crl and ssl.quorum.crl enable revocation checks"),
+];
 
 /// Returns ZooKeeper's properties among the JVM options. The other flags tune the virtual machine, which this server
 /// does not have.
@@ -45,7 +51,13 @@ pub fn settings(inputs: &Inputs, problems: &mut Problems) -> Vec<Setting> {
         settings.push(Setting { name: name.to_owned(), value: "false".to_owned(), source });
     }
     for (variable, word) in server_flags(&variables) {
-        settings.extend(parse_property(&word, &describe_origin(&word, variable, &scripts), problems));
+        let origin = describe_origin(&word, variable, &scripts);
+        // The rest of the flag is not printed: an agent's arguments may hold a secret.
+        if let Some((flag, hint)) = MISSED_FLAGS.into_iter().find(|(flag, _)| word.text.starts_with(flag)) {
+            let source = Source::Java(format!("{origin}, {flag}"));
+            problems.warn(Problem::at(source, "", "has no effect: there is no JVM", hint));
+        }
+        settings.extend(parse_property(&word, &origin, problems));
     }
     settings
 }

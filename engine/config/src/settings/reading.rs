@@ -37,17 +37,10 @@ pub(super) fn has_zookeeper_syntax(given: &Setting) -> bool {
     !matches!(given.source, Source::Flag(_)) && !given.source.is_ringkeeper_variable()
 }
 
-/// Returns where and how ZooKeeper reads a setting. The stores for one TLS role are newer than that table, and are read
-/// like the stores that they replace.
-fn zookeeper_row(key: &Key) -> Option<(SettingLocation, ValueSyntax)> {
-    let name = key.name.replace(".client.keyStore.", ".keyStore.").replace(".server.trustStore.", ".trustStore.");
-    zookeeper_settings::find(&name)
-}
-
 /// Interprets a value as ZooKeeper does; `None` if it is used as written.
 pub fn interpret(given: &Setting, key: &Key) -> Option<EffectiveValue> {
     let value = &given.value;
-    let syntax = zookeeper_row(key).map(|(_, syntax)| syntax);
+    let syntax = zookeeper_settings::find(key.name).map(|(_, syntax)| syntax);
     let has_zookeeper_syntax = has_zookeeper_syntax(given);
     match (key.kind, syntax) {
         (Kind::Int { min, max }, Some(ValueSyntax::AnyRadix)) if has_zookeeper_syntax => {
@@ -90,7 +83,7 @@ pub(super) fn is_tolerated_by_zookeeper(given: &Setting, key: &Key) -> bool {
     if !has_zookeeper_syntax(given) {
         return false;
     }
-    let Some((location, syntax)) = zookeeper_row(key) else { return false };
+    let Some((location, syntax)) = zookeeper_settings::find(key.name) else { return false };
     let number = parse_int(&given.value).and_then(|number| i32::try_from(number).ok());
     match (key.kind, number) {
         // `Integer.getInteger` returns the default for what it cannot parse.
@@ -130,7 +123,7 @@ pub(crate) fn find_comment_or_quotes(given: &Setting) -> Option<(&'static str, &
 /// Returns true if the setting counts as not given. Templates leave names without values, and ZooKeeper ignores an
 /// empty value if it reads the setting as a Java property.
 pub(crate) fn is_effectively_unset(given: &Setting, key: &Key) -> bool {
-    let is_property = zookeeper_row(key).is_some_and(|(location, _)| location != SettingLocation::File);
+    let is_property = zookeeper_settings::find(key.name).is_some_and(|(location, _)| location != SettingLocation::File);
     given.value.is_empty()
         && is_property
         && has_zookeeper_syntax(given)

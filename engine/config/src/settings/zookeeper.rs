@@ -144,9 +144,13 @@ pub static KEYS: &[Key] = &[
     text("digest.enabled").no_effect("the digest of the znode tree is always maintained"),
     text("closeSessionTxn.enabled").no_effect(FILE_FORMAT),
     text("serializeLastProcessedZxid.enabled").no_effect(FILE_FORMAT),
-    off_by_default("emulate353TTLNodes").rejected("the TTL znode IDs of ZooKeeper 3.5.3 are not supported"),
+    off_by_default("emulate353TTLNodes")
+        .no_effect("it applies only to TTL znodes that ZooKeeper 3.5.3 wrote, which are not supported"),
     text("testingonly.initialZxid").no_effect("it is for tests of the Java server"),
+    text("test.allowDiscontinuousProposals").no_effect("it is for tests of the Java server"),
     // Limits and throttles
+    text("multiRead.maxOps").no_effect("only jute.maxbuffer limits the number of operations in a multiRead"),
+    text("multiRead.maxResponseBytes").no_effect("all responses have the same limit; see connection.unsent.bytes"),
     text("jute.maxbuffer.extrasize").no_effect("it is extra buffer space for reading ZooKeeper's own files"),
     text("request_throttle_").prefix().no_effect(THROTTLE),
     text("request_stale_").prefix().no_effect(THROTTLE),

@@ -189,6 +189,30 @@ fn jvm_flags_that_are_ignored_or_differ_from_zookeeper_cause_warnings() {
     );
 }
 
+#[test]
+fn jvm_flags_whose_effect_would_be_missed_cause_warnings() {
+    for (flag, named) in [
+        ("-javaagent:/opt/exporter.jar=7071:rules.yml", "-javaagent"),
+        ("-Dcom.sun.management.jmxremote.port=9999", "-Dcom.sun.management.jmxremote.port"),
+        ("-Dcom.sun.net.ssl.checkRevocation=true", "-Dcom.sun.net.ssl.checkRevocation=true"),
+    ] {
+        let flags = format!("-Xmx1g {flag} -Dcom.sun.net.ssl.checkRevocation=false");
+        let (_, warnings) = of("dataDir=/d", &[("KAFKA_OPTS", &flags)]);
+        let expected = format!("environment KAFKA_OPTS, {named}: has no effect: there is no JVM; ");
+        assert!(warnings.len() == 1 && warnings[0].starts_with(&expected), "{warnings:?}");
+    }
+}
+
+#[test]
+fn harmless_settings_of_zookeeper_only_cause_a_warning() {
+    for setting in ["emulate353TTLNodes=true", "multiRead.maxOps=1000", "multiRead.maxResponseBytes=8388608"] {
+        let flag = format!("-Dzookeeper.{setting}");
+        for (_, warnings) in [of(&format!("dataDir=/d\n{setting}"), &[]), of("dataDir=/d", &[("JVMFLAGS", &flag)])] {
+            assert!(warnings.len() == 1 && warnings[0].contains(&format!("{setting} has no effect: ")), "{warnings:?}");
+        }
+    }
+}
+
 fn image(env: &[(&str, &str)], flags: &[(&str, &str)]) -> Result<(Config, Problems), Problems> {
     load_with(None, env, flags)
 }
