@@ -60,9 +60,13 @@ def leader(tmp_path_factory):
 
 
 def test_prometheus_parser_accepts_the_metrics(leader):
-    families = {family.name: family for family in text_string_to_metric_families(leader)}
-    assert len(families) == leader.count("# TYPE ")
-    for family in families.values():
+    parsed = list(text_string_to_metric_families(leader))
+    types = re.findall(r"^# TYPE (\S+) (\S+)", leader, re.MULTILINE)
+    assert len(parsed) == len(types) == len(dict(types))
+    # The parser drops `_total`, so both names of a ZooKeeper counter become one.
+    families = {family.name: family for family in parsed}
+    assert len(parsed) - len(families) == sum(kind == "counter" and not name.endswith("_total") for name, kind in types)
+    for family in parsed:
         assert family.documentation and family.type != "unknown", family.name
         if family.type == "histogram":
             buckets = [sample.value for sample in family.samples if sample.name.endswith("_bucket")]
@@ -77,7 +81,7 @@ def test_prometheus_parser_accepts_the_metrics(leader):
 
 
 def test_dashboard_and_alerts_use_only_existing_metrics(leader):
-    # From the text: the parser gives counters the ending `_total`, which ZooKeeper's do not have.
+    # From the text: the parser gives counters the ending `_total`, which those of ZooKeeper 3.9 do not have.
     there = set(re.findall(r"^([a-z][a-z0-9_]*)", leader, re.MULTILINE))
     # Only where there is TLS, see engine/server/tests/tls.rs.
     there.update(["ringkeeper_tls_certificate_expiry_seconds", "ringkeeper_tls_crl_overdue"])

@@ -62,6 +62,11 @@ fn every_zookeeper_prometheus_metric_is_served_or_listed_as_absent() {
     for (name, (kind, labels)) in responses.iter().flat_map(|response| parse(response.text())) {
         ours.entry(name).or_insert((kind, BTreeSet::new())).1.extend(labels);
     }
+    let counters = ours.iter().filter(|(name, (kind, _))| *kind == "counter" && !name.ends_with("_total"));
+    for name in counters.map(|(name, _)| *name).collect::<Vec<_>>() {
+        let with_suffix = ours.remove(format!("{name}_total").as_str());
+        assert_eq!(with_suffix.as_ref(), ours.get(name), "{name} under the name of ZooKeeper 3.10");
+    }
     let (served, absent) = (listed(true), listed(false));
     // This metric has labels only after a refused write, which this test does not make.
     let never = "quota_exceeded_error_per_namespace";

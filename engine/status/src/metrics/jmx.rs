@@ -5,6 +5,8 @@
 use super::family::{Family, Labels, Series};
 use super::zookeeper::Gauge;
 use crate::model::{Mode, ServerStatus};
+use ringkeeper_config::key_type::Key;
+use ringkeeper_config::keys;
 
 /// Names of attributes, each with the gauge that has its value.
 pub(super) const ATTRIBUTES: [(&str, &str); 13] = [
@@ -23,17 +25,22 @@ pub(super) const ATTRIBUTES: [(&str, &str); 13] = [
     ("zookeeper_watchcount", "watch_count"),
 ];
 
+/// Names of attributes, each with the setting that has its value. Confluent's dashboard combines them with the gauges.
+pub(super) const SETTINGS: [(&str, &Key); 2] =
+    [("zookeeper_maxclientcnxnsperhost", &keys::MAX_CLIENT_CNXNS), ("zookeeper_ticktime", &keys::TICK_TIME)];
+
 pub(super) fn families(server: &ServerStatus, gauges: &[Gauge]) -> Vec<Family> {
     let labels = labels(server);
-    let family = |(name, source): (&'static str, &str)| {
-        let gauge = gauges.iter().find(|gauge| gauge.name == source);
+    let gauge = |source: &str| gauges.iter().find(|gauge| gauge.name == source).and_then(Gauge::number);
+    let measured = ATTRIBUTES.map(|(name, source)| (name, gauge(source)));
+    let configured = SETTINGS.map(|(name, key)| (name, Some(server.settings.int(key) as f64)));
+    let family = |(name, value): (&'static str, Option<f64>)| {
         // A server without a leader has no such beans, unless it is read-only.
-        let value = if server.serves_reads { gauge.and_then(Gauge::number) } else { None };
-        let series = value.map(|value| (labels.clone(), value));
+        let series = value.filter(|_| server.serves_reads).map(|value| (labels.clone(), value));
         let help = "ZooKeeper MBean attribute, under the JMX exporter's name.";
         Family { name, help, series: Series::Gauge(series.into_iter().collect()) }
     };
-    ATTRIBUTES.into_iter().map(family).collect()
+    measured.into_iter().chain(configured).map(family).collect()
 }
 
 /// Returns labels with the server's ID in its ensemble and its role there; none for a standalone server.

@@ -1,6 +1,6 @@
 //! Text of the page `docs/reference/metrics.md`: a test writes it, and compares it with the file.
 
-use super::jmx::ATTRIBUTES;
+use super::jmx::{ATTRIBUTES, SETTINGS};
 use super::{Family, Series};
 use std::fmt::Write;
 
@@ -30,6 +30,9 @@ const ZOOKEEPER_SECTION: &str = "
 may be up to 25% too high. At `/metrics` they cover the last nine to ten minutes, and are NaN if nothing has happened in
 that time. Counts, sums, the quantiles in `mntr` and `monitor`, and those of rare events (startup, elections, catch-ups,
 snapshots and restores) cover the whole uptime.
+
+`/metrics` has each counter twice: under this name, as in ZooKeeper 3.9, and with the suffix `_total`, as in 3.10. A
+summary with more than a median has the quantiles of both: 0.5, 0.9, 0.95 and 0.99.
 
 ";
 
@@ -89,7 +92,8 @@ These are the standard process metrics of the Prometheus client libraries.
 const MISSING_SECTION: &str = "
 ## Missing metrics of ZooKeeper
 
-`/metrics`, `mntr` and `monitor` omit these metrics, because a constant 0 would look like a real measurement.
+`/metrics`, `mntr` and `monitor` omit these metrics, because a constant 0 would look like a real measurement. At
+`/metrics`, ZooKeeper 3.10 adds `_total` to the names of the counters among them.
 
 | ZooKeeper metrics | Replacement in Ringkeeper |
 |---|---|
@@ -110,6 +114,9 @@ pub(super) fn page(families: &[Family], missing: &[(&str, Vec<&str>)]) -> String
     EXTRA_MNTR_LINES.iter().for_each(|(name, meaning)| write_row(&mut page, &[&format!("`{name}`"), meaning]));
     page.push_str(JMX_SECTION);
     ATTRIBUTES.iter().for_each(|(name, gauge)| write_row(&mut page, &[&format!("`{name}`"), &format!("`{gauge}`")]));
+    for (name, key) in SETTINGS {
+        write_row(&mut page, &[&format!("`{name}`"), &format!("the setting `{}`", key.name)]);
+    }
     write_table(&mut page, PROCESS_SECTION, families, is_process);
     page.push_str(MISSING_SECTION);
     for (replacement, names) in missing {

@@ -12,17 +12,19 @@ pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 pub fn text(families: &[Family]) -> String {
     let mut out = String::with_capacity(64 << 10);
     for family in families {
-        let name = family.name;
-        let kind = family.series.kind();
-        let help = family.help.replace('\\', "\\\\").replace('\n', "\\n");
-        let _ = writeln!(out, "# HELP {name} {help}\n# TYPE {name} {kind}");
-        write_series(family, &mut out);
+        write_family(family.name, family, &mut out);
+        // ZooKeeper 3.10 adds this suffix to its counters, and earlier releases do not. Rules may use either name.
+        if matches!(family.series, Series::Counter(_)) && !family.name.ends_with("_total") {
+            write_family(&format!("{}_total", family.name), family, &mut out);
+        }
     }
     out
 }
 
-fn write_series(family: &Family, out: &mut String) {
-    let name = family.name;
+fn write_family(name: &str, family: &Family, out: &mut String) {
+    let kind = family.series.kind();
+    let help = family.help.replace('\\', "\\\\").replace('\n', "\\n");
+    let _ = writeln!(out, "# HELP {name} {help}\n# TYPE {name} {kind}");
     match &family.series {
         Series::Counter(numbers) | Series::Gauge(numbers) => {
             numbers.iter().for_each(|(labels, number)| write_sample(name, "", labels, None, *number, out));
@@ -34,7 +36,7 @@ fn write_series(family: &Family, out: &mut String) {
     }
 }
 
-/// Writes the quantiles that ZooKeeper 3.9 has.
+/// Writes the quantiles that ZooKeeper has: 0.9 up to 3.9, and 0.95 in 3.10.
 fn write_summary(
     name: &str,
     Observations { all, recent }: &Observations,
@@ -44,7 +46,7 @@ fn write_summary(
 ) {
     let quantiles: &[(f64, &str)] = match detail {
         DetailLevel::Basic => &[(0.5, "0.5")],
-        DetailLevel::Advanced => &[(0.5, "0.5"), (0.9, "0.9"), (0.99, "0.99")],
+        DetailLevel::Advanced => &[(0.5, "0.5"), (0.9, "0.9"), (0.95, "0.95"), (0.99, "0.99")],
     };
     let histogram = recent.as_ref().unwrap_or(all);
     for (quantile, text) in quantiles {
@@ -117,6 +119,15 @@ mod tests {
             text.ends_with("d_bucket{of=\"x\",le=\"+Inf\"} 4\nd_sum{of=\"x\"} 906\nd_count{of=\"x\"} 4\n"),
             "{text}"
         );
+    }
+
+    #[test]
+    fn zookeepers_counters_and_quantiles_have_the_names_of_3_9_and_3_10() {
+        let counter = text(&[Family::counters("a", "Things.", "key", [("x", 3)])]);
+        let named = |name: &str| format!("# HELP {name} Things.\n# TYPE {name} counter\n{name}{{key=\"x\"}} 3\n");
+        assert_eq!(counter, named("a") + &named("a_total"));
+        let summary = text(&[Family::summary("c", "", Unit::Plain, DetailLevel::Advanced, &Histogram::default())]);
+        assert!(summary.contains("c{quantile=\"0.9\"} NaN\nc{quantile=\"0.95\"} NaN\n"), "{summary}");
     }
 
     #[test]

@@ -225,7 +225,13 @@ fn jmx_style_metrics_have_the_gauges_values() {
     };
     let told = |server: &ServerStatus| prometheus::text(&families(server));
     let labels = "{server_id=\"2\",member_type=\"Follower\"}";
-    for (name, value) in [("inmemorydatatree_watchcount", 7.0), ("watchcount", 7.0), ("nodecount", 1.0)] {
+    for (name, value) in [
+        ("inmemorydatatree_watchcount", 7.0),
+        ("watchcount", 7.0),
+        ("nodecount", 1.0),
+        ("ticktime", 3000.0),
+        ("maxclientcnxnsperhost", 60.0),
+    ] {
         assert_values(&told(&server), &[(&format!("zookeeper_{name}{labels}"), value)]);
     }
     let alone = ServerStatus { mode: Mode::Standalone, ..server.clone() };
@@ -380,5 +386,10 @@ fn every_line_of_mntr_is_documented() {
 fn the_text_has_every_family_once() {
     let families = families(&leader());
     let text = prometheus::text(&families);
-    assert_eq!(text.lines().filter(|line| line.starts_with("# TYPE ")).count(), families.len());
+    let mut names: Vec<&str> =
+        text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next()).collect();
+    assert_eq!(names.iter().collect::<BTreeSet<_>>().len(), names.len(), "no name is there twice");
+    // Leaves out the second names of ZooKeeper's counters.
+    names.dedup_by(|name, previous| name.strip_suffix("_total") == Some(*previous));
+    assert_eq!(names, families.iter().map(|family| family.name).collect::<Vec<_>>());
 }
