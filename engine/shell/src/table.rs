@@ -232,8 +232,8 @@ mod tests {
 
     #[test]
     fn every_command_of_zookeepers_shell_is_there() {
-        // `zkCli.sh` of 3.9 lists these.
-        let zkcli_commands = "addWatch addauth close config connect create delete deleteall delquota get getAcl \
+        // `zkCli.sh` of 3.10 lists these.
+        let zkcli_commands = "addWatch addauth close config connect create delete deleteall delquota exit get getAcl \
             getAllChildrenNumber getEphemerals history listquota ls printwatches quit reconfig redo removewatches set \
             setAcl setquota stat sync version whoami";
         for name in zkcli_commands.split_whitespace() {

@@ -35,7 +35,7 @@ const APART: &str = "
     multi-create-flags check-watches-own set-watches-null-list sync-echo-encoding descendants-of-empty-path
     short-memory reply-limits long-writes ttl-nodes-without-extended-types reaped-only-when-due
     watch-and-session-limits outstanding-limit read-only-alone acl-ipv6
-    local-session-multi keeper-extensions set-watches-zxid";
+    local-session-multi keeper-extensions set-watches-zxid never-used-containers multi-read-limits";
 
 /// Compares the lists above with the entries "- `name`: ..." of the page.
 #[test]
