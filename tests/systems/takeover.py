@@ -35,7 +35,7 @@ from system import (
 )
 
 NAME = "Takeover of ZooKeeper"
-VERSIONS = ["3.8.4", "3.9.4"]
+VERSIONS = ["3.8.4", "3.9.4", "3.10.0"]
 SCENARIO = "takeover and rollback with Kafka, Curator, 64 writers"
 SETTINGS = "`takeover.from`"
 

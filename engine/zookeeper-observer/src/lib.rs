@@ -1,4 +1,4 @@
-//! Follows a running ZooKeeper ensemble (3.4 to 3.9) as an observer that is not in its configuration.
+//! Follows a running ZooKeeper ensemble (3.4 to 3.10) as an observer that is not in its configuration.
 //!
 //! The crate does I/O only through the streams that it is given. The caller handles addresses, timeouts and TLS.
 //!

@@ -1,4 +1,4 @@
-//! The differential test: the same generated sequences of operations go to Debian's ZooKeeper and to Ringkeeper, and
+//! The differential test: the same generated sequences of operations go to ZooKeeper and to Ringkeeper, and
 //! replies, errors, Stats, events, their order and the trees at the end must be the same, except for the differences
 //! that are listed here.
 //!
@@ -19,7 +19,7 @@ use run::{Side, run_case};
 /// Largest number of runs for shrinking a failing case.
 const SHRINK_TRIES: usize = 400;
 
-/// Intended differences from Debian's ZooKeeper 3.8.0; `docs/reference/differences-from-zookeeper.md` gives the reasons. For these, values are
+/// Intended differences from ZooKeeper 3.8.0 to 3.10.0; `docs/reference/differences-from-zookeeper.md` gives the reasons. For these, values are
 /// compared by their meaning.
 const MAPPED: &str = "
     session-id failed-write-zxid event-zxid multi-create2-result session-move-zxid close-event-order";
@@ -57,7 +57,11 @@ fn start(targets: [Target; 2], cores: &str) -> [Server; 2] {
 
 fn sides(servers: &[Server; 2]) -> [Side; 2] {
     servers.each_ref().map(|server| {
-        let dialect = if server.target == Target::ZooKeeper { Dialect::Old } else { Dialect::Current };
+        let dialect = match server.target {
+            Target::ZooKeeper if server.query("srvr").contains("version: 3.8.") => Dialect::Old,
+            Target::ZooKeeper => Dialect::Recent,
+            Target::Ringkeeper => Dialect::Current,
+        };
         Side::new(server.addr(), dialect)
     })
 }

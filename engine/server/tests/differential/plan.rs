@@ -11,7 +11,9 @@ use crate::support::wire::{Acl, Enc, op};
 pub enum Dialect {
     /// Debian's ZooKeeper 3.8.0.
     Old,
-    /// Ringkeeper: ZooKeeper 3.9 and later.
+    /// ZooKeeper 3.9.7 or 3.10.0.
+    Recent,
+    /// Ringkeeper.
     Current,
 }
 
@@ -148,12 +150,9 @@ impl Op {
             Op::Reconfig { .. } => op::RECONFIG,
             Op::Sasl { .. } => op::SASL,
             Op::CloseSession => op::CLOSE_SESSION,
-            // 3.8.0 executes these for a client. It refuses an unknown opcode as newer releases refuse these.
-            Op::Refused { op: op::CHECK | op::DELETE_CONTAINER | op::CREATE_SESSION, .. }
-                if dialect == Dialect::Old =>
-            {
-                10
-            }
+            // ZooKeeper rejects an unknown opcode as Ringkeeper rejects these.
+            Op::Refused { op: op::CHECK, .. } if dialect == Dialect::Old => 10,
+            Op::Refused { op: op::DELETE_CONTAINER | op::CREATE_SESSION, .. } if dialect != Dialect::Current => 10,
             Op::Refused { op, .. } => *op,
             Op::Truncated { of, .. } | Op::Extended { of, .. } | Op::Changed { of, .. } => of.code(dialect),
         }
@@ -302,7 +301,7 @@ impl Op {
 /// Returns the path and type for which 3.8.0 does what newer releases do for types 1, 2, 4 and 5 (`watch-kinds-removal`).
 fn watch_target(path: &Option<String>, kind: i32, dialect: Dialect) -> (Option<String>, i32) {
     let Some(text) = path else { return (path.clone(), kind) };
-    if dialect == Dialect::Current || !matches!(kind, 1 | 2 | 4 | 5) {
+    if dialect != Dialect::Old || !matches!(kind, 1 | 2 | 4 | 5) {
         return (path.clone(), kind);
     }
     match (watch_class(text), kind) {

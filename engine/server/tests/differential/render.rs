@@ -50,7 +50,7 @@ impl Meaning {
         let right = match self.dialect {
             // The old server always says -1 (`event-zxid`).
             Dialect::Old => event.zxid == -1,
-            Dialect::Current => fresh.contains(&event.zxid) || replay && event.zxid == -1,
+            Dialect::Recent | Dialect::Current => fresh.contains(&event.zxid) || replay && event.zxid == -1,
         };
         let zxid = if right { String::new() } else { format!(" zxid {:#x} of none of {fresh:x?}", event.zxid) };
         *self.seen.entry((0, event.kind)).or_default() += 1;

@@ -373,12 +373,12 @@ impl Side {
         lines
     }
 
-    /// A refused attempt: the old server has closed the session's connection, a current one keeps it (`password-first`).
+    /// A refused attempt: ZooKeeper has closed the session's connection, Ringkeeper keeps it (`password-first`).
     /// Either way the slot continues without a connection.
     fn after_rejection(&mut self, slot: usize, run_handshake: &Handshake) -> Lines {
         let Some(mut old) = self.slots[slot].conn.take() else { return Vec::new() };
         let ahead = matches!(run_handshake.last_seen, ZxidRef::Ahead) || run_handshake.keep.is_some();
-        if self.meaning.dialect == Dialect::Old && !ahead {
+        if self.meaning.dialect != Dialect::Current && !ahead {
             return vec![format!("old connection got {} frames", old.drain().len())];
         }
         old.send(&wire::request(-2, op::PING, &[]));

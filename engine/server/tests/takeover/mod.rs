@@ -341,6 +341,8 @@ fn takeover_works_with_quorum_tls_and_sasl() {
         ("ssl.quorum.keyStore.location", &*tls_files.path("server.pem")),
         ("ssl.quorum.trustStore.location", &*tls_files.path("ca.pem")),
         ("java.security.auth.login.config", &*jaas),
+        // Otherwise ZooKeeper 3.10 does not use DIGEST-MD5.
+        ("fips-mode", "false"),
         ("quorum.auth.enableSasl", "true"),
         ("quorum.auth.learnerRequireSasl", "true"),
         ("quorum.auth.serverRequireSasl", "true"),
