@@ -15,7 +15,7 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     for part in os.environ.get("RINGKEEPER_MIGRATION_SEEDS", "1").split(","):
         first, _, end = part.partition("..")
         seeds += range(int(first), int(end) if end else int(first) + 1)
-    versions = os.environ.get("RINGKEEPER_MIGRATION_VERSIONS", "3.4.14,3.6.4,3.9.4").split(",")
+    versions = os.environ.get("RINGKEEPER_MIGRATION_VERSIONS", "3.4.14,3.6.4,3.9.4,3.10.0").split(",")
     metafunc.parametrize(("version", "seed"), [(version, seed) for seed in seeds for version in versions])
 
 
