@@ -19,8 +19,8 @@ use run::{Side, run_case};
 /// Largest number of runs for shrinking a failing case.
 const SHRINK_TRIES: usize = 400;
 
-/// Intended differences from ZooKeeper 3.8.0 to 3.10.0; `docs/reference/differences-from-zookeeper.md` gives the reasons. For these, values are
-/// compared by their meaning.
+/// Intended differences from ZooKeeper 3.8.0 to 3.10.0; `docs/reference/differences-from-zookeeper.md` gives the
+/// reasons. For these, values are compared by their meaning.
 const MAPPED: &str = "
     session-id failed-write-zxid event-zxid multi-create2-result session-move-zxid close-event-order";
 
