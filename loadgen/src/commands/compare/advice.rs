@@ -261,7 +261,7 @@ mod tests {
     #[test]
     fn the_summary_for_a_terminal_has_the_advice_for_each_disk() {
         let results = CompareResults { advice: Some(advice([3.0, 1.0, 1.0], true)), ..CompareResults::default() };
-        let text = summary::describe(&results);
+        let text = summary::describe(&Definition::default(), &results, false);
         assert!(text.starts_with("\nReal disk\n- Cost of durability"), "{text}");
         assert!(text.contains("\n\nSlower disk (fsync +2 ms)\n- Cost of durability"), "{text}");
         assert!(text.ends_with("- zoo.cfg: Keep the default settings:\n    log.durability=always"), "{text}");
