@@ -73,9 +73,6 @@ pub(crate) struct Report {
     /// The path that fills the memory most. A server that was restarted has not seen it grow.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) growing_path: Option<String>,
-    /// Says that clients are denied watches for lack of memory.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) watch_warning: Option<String>,
     /// Space on the disk of the log.
     pub(crate) disk: Usage,
     pub(crate) disk_full: bool,
@@ -232,7 +229,6 @@ impl Reporter {
             durability_note: ringkeeper_config::durability_note(server.storage.durability),
             resident_bytes: Some(resident_bytes()),
             growing_path: context.live.growing_paths().into_iter().next().filter(|path| path.len() <= MAX_PATH_BYTES),
-            watch_warning: context.live.watch_warning(),
             disk,
             disk_full: !server.storage.log_room,
             followers: server.consensus.learners.iter().map(lag).collect(),

@@ -103,7 +103,7 @@ fn of_earlier_release(report: &Report) -> Problems {
         (report.clock_ms.abs() > TOLERATED_SKEW_MS, "clock skew"),
     ];
     let flagged = flags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, text)| text.to_owned());
-    let warnings = flagged.chain(report.watch_warning.clone()).chain(report.expiry_warning.clone()).collect();
+    let warnings = flagged.chain(report.expiry_warning.clone()).collect();
     let mut notes = report.expiry_notes.clone().unwrap_or_default();
     notes.extend(report.durability_note.clone());
     notes.push("its release sends only some warnings to the console; ringkeeper status shows all".to_owned());
