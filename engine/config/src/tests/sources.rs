@@ -206,9 +206,9 @@ fn jvm_flags_whose_effect_would_be_missed_cause_warnings() {
 #[test]
 fn harmless_settings_of_zookeeper_only_cause_a_warning() {
     for setting in ["emulate353TTLNodes=true", "multiRead.maxOps=1000", "multiRead.maxResponseBytes=8388608"] {
-        let flag = format!("-Dzookeeper.{setting}");
+        let (flag, (key, _)) = (format!("-Dzookeeper.{setting}"), setting.split_once('=').unwrap());
         for (_, warnings) in [of(&format!("dataDir=/d\n{setting}"), &[]), of("dataDir=/d", &[("JVMFLAGS", &flag)])] {
-            assert!(warnings.len() == 1 && warnings[0].contains(&format!("{setting} has no effect: ")), "{warnings:?}");
+            assert!(warnings.len() == 1 && warnings[0].contains(&format!("{key} has no effect: ")), "{warnings:?}");
         }
     }
 }
