@@ -141,6 +141,12 @@ impl Trust {
         }
     }
 
+    /// Notes a peer whose link is up. A member of an earlier release prevents a key, without which this server would not
+    /// recognise a leader that was added in its absence. That member admits everyone anyway.
+    pub fn on_link_up(&mut self, peer: &Claimant) {
+        self.is_open |= self.key.is_none() && peer.is_listed && peer.evidence == Evidence::Verified && !peer.knows_keys;
+    }
+
     /// Returns true if a key or a voucher counts that comes from a peer with this evidence. An outsider that an open
     /// server has admitted must not choose the key.
     pub fn believes(&self, sender: Evidence) -> bool {
@@ -191,6 +197,22 @@ mod tests {
 
     fn peer(evidence: Evidence) -> Claimant {
         Claimant { id: ServerId(2), incarnation: 22, is_listed: true, evidence, knows_keys: true }
+    }
+
+    #[test]
+    fn only_a_verified_member_of_an_earlier_release_opens_a_server_without_a_key() {
+        let outsider = Claimant { is_listed: false, ..peer(Evidence::Nothing) };
+        let access = |key, linked: Claimant| {
+            let mut trust = Trust::at_start(key, false, false);
+            trust.on_link_up(&linked);
+            trust.access(&outsider)
+        };
+        let earlier = Claimant { knows_keys: false, ..peer(Evidence::Verified) };
+        assert_eq!(access(None, earlier), Access::Vote);
+        assert_eq!(access(Some(KEY), earlier), Access::Denied);
+        assert_eq!(access(None, peer(Evidence::Verified)), Access::Denied);
+        assert_eq!(access(None, Claimant { is_listed: false, ..earlier }), Access::Denied);
+        assert_eq!(access(None, Claimant { evidence: Evidence::Key, ..earlier }), Access::Denied);
     }
 
     #[test]

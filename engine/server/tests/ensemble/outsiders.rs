@@ -118,3 +118,23 @@ fn an_upgraded_ensemble_closes_when_its_last_member_is_upgraded() {
     wait_until("the unlisted server is out", || ensemble[new].mode().is_none());
     assert_waits(&ensemble[new]);
 }
+
+#[test]
+fn a_new_member_of_a_mixed_ensemble_follows_a_leader_whose_addition_it_has_missed() {
+    let Some(old) = old_program() else { return };
+    let plan = Plan { voters: 4, settings: CHANGEABLE, client_ports: true, ..Plan::default() };
+    let mut ensemble = Ensemble::prepare(&plan);
+    ensemble[1].program = old;
+    ensemble.launch_all();
+    let hosts = ensemble[3].addr().to_string();
+    json_object(&[&"members", &"-s", &hosts, &"lead", &"4"]);
+    ensemble[0].wait_for("link is up server=2");
+    ensemble[0].signal(libc::SIGSTOP);
+    // What the leader has sent before it drops the link would arrive later.
+    ensemble[3].wait_for("link is down server=1");
+    let new = ensemble.launch_another(&plan);
+    json_object(&[&"members", &"-s", &hosts, &"add", &ensemble.line(new)]);
+    json_object(&[&"members", &"-s", &hosts, &"lead", &(new + 1).to_string()]);
+    ensemble[0].signal(libc::SIGCONT);
+    ensemble[0].wait_for("following leader=5");
+}

@@ -122,6 +122,7 @@ impl Links {
         self.diagnostics.borrow_mut().clear(peer.id());
         let AcceptedPeer { incarnation, version, port, .. } = peer_info;
         self.heartbeats.add(link.token, &link.stream);
+        self.claimant(link).inspect(|claimant| self.trust.borrow_mut().on_link_up(claimant));
         self.send_former_ensemble(link);
         self.share_key(link);
         self.abandon_attempts(peer.id());
