@@ -40,8 +40,18 @@ impl Surveyed {
         self.result.sample().is_some_and(|sample| !sample.is_leaders_view)
     }
 
-    /// Returns true if the server is known to be none of the `members`, which is empty if they are unknown.
-    pub(crate) fn is_outsider(&self, all: &[Surveyed], members: &[u64]) -> bool {
+    /// Returns the named server with the ID that it has reported.
+    pub(crate) fn named(name: String, result: PollResult) -> Surveyed {
+        let id = result.sample().and_then(|sample| Some(sample.member_ids.as_ref()?.server_id.into()));
+        Surveyed { is_named: true, ..Surveyed::new(name, id, result) }
+    }
+
+    /// Returns true if the server is known to be no member. `configured` is empty if no configuration was read; the
+    /// members are then those that the leader reports.
+    pub(crate) fn is_outsider(&self, all: &[Surveyed], configured: &[u64]) -> bool {
+        let reported = all.iter().find_map(|server| leaders_view(&server.result)).filter(|_| configured.is_empty());
+        let reported = reported.into_iter().flat_map(|view| &view.members).map(|id| u64::from(*id));
+        let members: Vec<u64> = configured.iter().copied().chain(reported).collect();
         let serves = |id: &u64| all.iter().any(|server| server.id == Some(*id) && server.has_sample());
         match (&self.result, self.id) {
             (PollResult::Serving(sample), _) => sample.member_ids.as_ref().is_some_and(|ids| !ids.is_member()),

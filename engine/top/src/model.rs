@@ -8,6 +8,7 @@ pub use poll_result::PollResult;
 use crate::clients::Clients;
 use crate::health;
 use crate::hot_paths::HotPaths;
+use crate::membership::Surveyed;
 use crate::namespaces::Namespaces;
 use crate::sample::Sample;
 use ringkeeper_client::ProbeError;
@@ -41,6 +42,8 @@ struct Server {
 pub struct Row {
     pub server: String,
     pub serves: bool,
+    /// False if it is known to be no member.
+    is_member: bool,
     /// Role, or the reason for not serving.
     pub state: String,
     /// Text that is displayed instead of `state`.
@@ -150,16 +153,26 @@ impl Model {
     pub fn rows(&self) -> Vec<Row> {
         let leader_zxid = self.leader().and_then(Server::zxid);
         let others = self.current_servers().count().saturating_sub(1) as u64;
-        self.current_servers().map(|server| server.row(leader_zxid, others)).collect()
+        let polled = |server: &Server| Some(Surveyed::named(server.name.clone(), server.last.as_ref()?.1.clone()));
+        let all: Vec<Surveyed> = self.current_servers().filter_map(polled).collect();
+        let row = |server: &Server| {
+            let row = server.row(leader_zxid, others);
+            let is_outsider = all.iter().any(|polled| polled.name == server.name && polled.is_outsider(&all, &[]));
+            Row { is_member: !is_outsider, label: is_outsider.then_some("not a member").or(row.label), ..row }
+        };
+        self.current_servers().map(row).collect()
     }
 
     pub fn summary(&self) -> Summary {
         let rows = self.rows();
         let leader = self.leader();
         let reported_epoch = rows.iter().filter_map(|row| row.sample.as_ref()?.epoch).max();
+        // As in `status`, non-members count only if no member is listed.
+        let has_members = rows.iter().any(|row| row.is_member);
+        let counted = || rows.iter().filter(|row| row.is_member || !has_members);
         Summary {
-            servers: rows.len(),
-            serving: rows.iter().filter(|row| row.serves).count(),
+            servers: counted().count(),
+            serving: counted().filter(|row| row.serves).count(),
             leader: leader.map(|server| server.name.clone()),
             has_unlisted_leader: leader.is_none()
                 && rows.iter().any(|row| matches!(row.state.as_str(), "follower" | "observer")),
@@ -242,6 +255,7 @@ impl Server {
             others,
             server: self.name.clone(),
             serves: sample.is_some(),
+            is_member: true,
             state,
             label,
             behind: match self.role() {
@@ -276,6 +290,7 @@ fn lag(leader_zxid: u64, applied: u64) -> Lag {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ringkeeper_protocol::text::MemberIds;
 
     #[test]
     fn rows_follow_membership_changes() {
@@ -298,6 +313,19 @@ mod tests {
         model.set_servers(&[]);
         model.set_servers(&servers);
         assert_eq!(model.rows()[0].sample, None);
+    }
+
+    #[test]
+    fn an_address_that_can_be_no_member_is_not_counted() {
+        let counted = |members: &[u8]| {
+            let member_ids = Some(MemberIds { server_id: 1, members: members.to_vec(), absent: Vec::new() });
+            let leader = Sample { role: Some("leader".into()), member_ids, ..Sample::default() };
+            let mut model = Model::new(&["a".to_owned(), "b".to_owned()]);
+            model.record(0, Duration::ZERO, PollResult::Serving(Box::new(leader)));
+            model.record(1, Duration::ZERO, PollResult::Unreachable("refused".into()));
+            (model.summary().servers, model.rows()[1].state_label().to_owned())
+        };
+        assert_eq!([counted(&[1]), counted(&[1, 2])], [(1, "not a member".into()), (2, "down: refused".into())]);
     }
 
     fn serving(role: &str, zxid: u64, received: u64) -> PollResult {
