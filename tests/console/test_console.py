@@ -101,6 +101,26 @@ def test_znodes_are_created_and_deleted_and_undo_restores_them(ensemble, zk, vis
     assert zk.get_acls("/parent/bücher & co")[0] == acl
 
 
+def test_a_double_click_undoes_one_change(ensemble, zk, visit):
+    paths = ["/first", "/second"]
+    page = visit(ensemble.console)
+    notice = page.get_by_role("status")
+    for path in paths:
+        zk.create(path, b"old")
+        page.goto(f"{ensemble.console}#/tree{path}")
+        expect(page.get_by_role("heading", name=path)).to_be_visible()
+        page.get_by_role("textbox", name="Data", exact=True).fill("new")
+        page.get_by_role("button", name="Save").click()
+        expect(notice).to_contain_text(f"Saved {path}")
+    undo = notice.get_by_role("button", name="Undo")
+    undo.last.click()
+    expect(notice).to_contain_text("Undid the change of /first.")
+    # The other offer has moved under the pointer. Its handler would remove the notice at once.
+    undo.dispatch_event("click", {"detail": 2})
+    assert "Undid the change of /first." in notice.inner_text()
+    assert [zk.get(path)[0] for path in paths] == [b"old", b"new"]
+
+
 def test_text_that_looks_like_markup_stays_text(ensemble, zk, visit):
     name = HOSTILE.replace("/", "")
     zk.create("/hostile", HOSTILE.encode())

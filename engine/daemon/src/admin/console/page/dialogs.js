@@ -145,7 +145,9 @@ export function describeNotice() {
       undos.delete(path);
       draw();
     };
-    const undo = button("Undo", reported(revert), { disabled: offer.isBusy });
+    // The second click of a double click would hit the next offer, which takes this one's place.
+    const onclick = (/** @type {MouseEvent} */ event) => void (event.detail <= 1 && reported(revert)());
+    const undo = h("button", { type: "button", onclick, disabled: offer.isBusy }, "Undo");
     return h("div", { key: path }, h("span", {}, offer.text), undo, dismiss(discard));
   });
   return h(
