@@ -209,7 +209,8 @@ fn several_checks_are_one_table_under_a_sentence_that_says_which_is_better() {
     let ours = "3.9.5-ringkeeper-0.6.0-abc, built on 2026-01-01 00:00 UTC";
     let old = check(directory.path(), "old", "3.10.0-abc, built on 2026-01-01", Some("always"), [1e4, 11_000.0]);
     let new = check(directory.path(), "new", ours, Some("always"), [4e4, 200.0]);
-    let unknown = check(directory.path(), "unknown", ours, None, [5e3, 200.0]);
+    let unknown = check(directory.path(), "unknown", ours, None, [4e4, 200.0]);
+    let mixed = check(directory.path(), "mixed", ours, Some("always"), [5e3, 200.0]);
     let first_screen = |files: [&PathBuf; 2]| {
         let html = page(&[], &files.map(PathBuf::clone));
         let (first_screen, rest) = html.split_once("<details>").unwrap();
@@ -225,8 +226,13 @@ fn several_checks_are_one_table_under_a_sentence_that_says_which_is_better() {
         assert_eq!((count(&html, "<td class=\"PASS\">"), count(&html, "<td class=\"FAIL\">")), (5, 1), "{html}");
     }
     let html = first_screen([&old, &unknown]);
-    let caveat = "It is worse in: throughput (2.00×). But the durability of writes is unknown.";
+    let caveat = "freeze (55.0×). But the durability of writes is unknown.";
     assert!(html.contains("is faster than old") && html.contains(caveat), "{html}");
+    for files in [[&old, &mixed], [&mixed, &old]] {
+        let html = first_screen(files);
+        let leads = ["old (ZooKeeper 3.10.0) leads in: throughput (2.00×).", "0.6.0) leads in: freeze (55.0×)."];
+        assert!(html.contains("The results are mixed.") && leads.iter().all(|text| html.contains(text)), "{html}");
+    }
 }
 
 /// Returns the page of the published fsync comparison.

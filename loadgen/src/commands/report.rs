@@ -19,12 +19,12 @@ use std::str::FromStr;
 
 impl Command for ReportArgs {
     fn run(&self, _: &Stop) -> Result<Exit> {
-        write_report(self).map(|_| Exit::Success)
+        write_report(self, false).map(|_| Exit::Success)
     }
 }
 
-/// Writes the files of a report, and prints their paths. Returns its text and tables as Markdown.
-pub fn write_report(args: &ReportArgs) -> Result<String> {
+/// Writes the files of a report, and prints their paths unless `is_quiet`. Returns its text and tables as Markdown.
+pub fn write_report(args: &ReportArgs, is_quiet: bool) -> Result<String> {
     let (sources, conclusions) = read_sources(args)?;
     let sections = sections(&sources);
     let charts: Vec<Vec<Chart>> =
@@ -42,7 +42,7 @@ pub fn write_report(args: &ReportArgs) -> Result<String> {
         .filter_map(|((file, screen), n)| stacked::commit_latency(screen, file, format!("00-commit-latency-{n}")));
     overview_charts.splice(0..0, commit_charts);
     if let Some(directory) = &args.svg_dir {
-        write_charts(directory, overview_charts.iter().chain(charts.iter().flatten()))?;
+        write_charts(directory, overview_charts.iter().chain(charts.iter().flatten()), is_quiet)?;
     }
     let page = Page {
         title: &args.title,
@@ -54,7 +54,7 @@ pub fn write_report(args: &ReportArgs) -> Result<String> {
     };
     if let Some(file) = args.html.clone().or_else(|| args.svg_dir.is_none().then(|| "report.html".into())) {
         write_output(&file, &page.html())?;
-        if file != Path::new("-") {
+        if file != Path::new("-") && !is_quiet {
             print_unless_closed(&file.display().to_string());
         }
     }
@@ -74,12 +74,14 @@ fn read_sources(args: &ReportArgs) -> Result<(Vec<Source>, Conclusions)> {
     Ok((sources, conclusions))
 }
 
-fn write_charts<'p>(directory: &Path, charts: impl Iterator<Item = &'p Chart>) -> Result<()> {
+fn write_charts<'p>(directory: &Path, charts: impl Iterator<Item = &'p Chart>, is_quiet: bool) -> Result<()> {
     fs::create_dir_all(directory).with_context(|| format!("cannot create {}", directory.display()))?;
     for chart in charts {
         let file = directory.join(format!("{}.svg", chart.name));
         write_output(&file, &chart.standalone())?;
-        print_unless_closed(&file.display().to_string());
+        if !is_quiet {
+            print_unless_closed(&file.display().to_string());
+        }
     }
     Ok(())
 }

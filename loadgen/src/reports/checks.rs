@@ -180,6 +180,10 @@ fn conclusion(first: &Column<'_>, second: &Column<'_>) -> String {
     if won.is_empty() {
         return format!("{winner} and {loser} are similar in speed.");
     }
+    if won.len() == lost.len() {
+        let (won, lost) = (won.join("; "), lost.join("; "));
+        return format!("The results are mixed. {winner} leads in: {won}. {loser} leads in: {lost}.");
+    }
     let (better, but) = if flaws.is_empty() {
         ("better", String::new())
     } else {

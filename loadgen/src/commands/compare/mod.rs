@@ -132,7 +132,7 @@ fn publish(args: &CompareArgs, definition: &Definition, started: SystemTime, res
         title: definition.title.clone(),
     };
     // The results are complete without a report.
-    let tables = write_report(&report).inspect_err(|error| eprintln!("loadgen: no report: {error:#}"));
+    let tables = write_report(&report, args.quiet).inspect_err(|error| eprintln!("loadgen: no report: {error:#}"));
     let hint = if tables.is_ok() { format!("; open {}", html.display()) } else { String::new() };
     let page = tables.unwrap_or_default() + &setup::describe(definition, results, &document.environment);
     write_output(&args.output.join("compare.md"), &page)?;
