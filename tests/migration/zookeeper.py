@@ -18,7 +18,10 @@ def jars(version: str) -> str:
     # Parallel seeds must not run Maven in the same directory.
     with open(__file__) as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        needed = "io.dropwizard.metrics:metrics-core:4.2.26", "org.xerial.snappy:snappy-java:1.1.10.5"
+        needed = ["io.dropwizard.metrics:metrics-core:4.2.26", "org.xerial.snappy:snappy-java:1.1.10.5"]
+        if version.startswith("3.10."):
+            # This release needs it only for TLS, and does not depend on it.
+            needed.append("io.netty:netty-handler:4.1.138.Final")
         release = class_path(f"org.apache.zookeeper:zookeeper:{version}", *needed)
         # The first logger wins, so all releases log alike.
         return f"{class_path('org.slf4j:slf4j-simple:1.7.36')}:{release}"
