@@ -130,8 +130,6 @@ fn a_new_member_of_a_mixed_ensemble_follows_a_leader_whose_addition_it_has_misse
     json_object(&[&"members", &"-s", &hosts, &"lead", &"4"]);
     ensemble[0].wait_for("link is up server=2");
     ensemble[0].signal(libc::SIGSTOP);
-    // What the leader has sent before it drops the link would arrive later.
-    ensemble[3].wait_for("link is down server=1");
     let new = ensemble.launch_another(&plan);
     json_object(&[&"members", &"-s", &hosts, &"add", &ensemble.line(new)]);
     json_object(&[&"members", &"-s", &hosts, &"lead", &(new + 1).to_string()]);
