@@ -6,18 +6,21 @@ import struct
 from playwright.sync_api import expect
 from steps import Api, log_in, wait_for
 
+# Such a session sends no pings, and must outlast its test on a busy machine.
+IDLE_TIMEOUT_MS = 3_600_000
+
 
 def open_session(host):
     """A session without the threads of a client."""
     name, port = host.rsplit(":", 1)
     connection = socket.create_connection((name, int(port)))
-    request = struct.pack(">iqiqi", 0, 0, 40_000, 0, 16) + bytes(16)
+    request = struct.pack(">iqiqi", 0, 0, IDLE_TIMEOUT_MS, 0, 16) + bytes(16)
     connection.sendall(struct.pack(">i", len(request)) + request)
     return connection
 
 
 def test_sessions_are_sorted_beyond_the_first_200(start_ensemble, connect, visit):
-    servers = start_ensemble("maxClientCnxns=0")
+    servers = start_ensemble("maxClientCnxns=0", f"maxSessionTimeout={IDLE_TIMEOUT_MS}")
     # They have lower IDs than the two clients, on a server that does not serve the page.
     servers.hosts = servers.hosts.split(",")[1]
     idle = [open_session(servers.hosts) for _ in range(210)]

@@ -13,7 +13,6 @@ use rustix::process::{self, Pid, Resource, Rlimit, Signal, WaitId, WaitIdOptions
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{self, Write};
 use std::marker::PhantomData;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::OwnedFd;
@@ -442,7 +441,7 @@ impl<S> Drop for Server<S> {
         if std::thread::panicking() {
             let output = self.output();
             let tail = output.char_indices().rev().nth(3000).map_or(0, |(at, _)| at);
-            let _ = writeln!(io::stderr(), "--- end of the output of {} ---\n{}", self.name, &output[tail..]);
+            eprintln!("--- end of the output of {} ---\n{}", self.name, &output[tail..]);
         } else {
             assert!(!exited, "a server exited unexpectedly: {}", self.output());
         }
