@@ -13,7 +13,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        check: [simulator, soak, executors, clients, ageing, migration, caches, locks, secured, pressure, fuzz, advisories, slow, upgrade, volumes, release, debian-stable, debian-sid, arm64]
+        check: [long, simulator, soak, executors, clients, ageing, migration, caches, locks, secured, pressure, fuzz, advisories, slow, upgrade, volumes, release, debian-stable, debian-sid, arm64]
     runs-on: ubuntu-24.04
     timeout-minutes: 150
     container:

@@ -47,7 +47,10 @@ def calls() -> list[str]:
 def test_a_full_run_continues_after_a_failure_and_reports_every_step() -> None:
     patterns = re.findall(r"^([a-z| -]+)\)", (REPOSITORY / ".ci/step").read_text(), re.MULTILINE)
     steps = set(" | ".join(patterns).split(" | ")) - {"quick"}
-    assert run(".ci/run", FAILS="clippy") == (1, dict.fromkeys(steps, "passed") | {"clippy": "FAILED"})
+    long = {step for step in steps if step.endswith("-long")}
+    assert run(".ci/run", FAILS="clippy") == (1, dict.fromkeys(steps - long, "passed") | {"clippy": "FAILED"})
+    status, results = run(".ci/nightly long")
+    assert (status, long - results.keys()) == (0, set())
     assert calls().index("end last-release") < calls().index("start soak") < calls().index("end soak") < calls().index("start system")
 
 
