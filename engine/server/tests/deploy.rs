@@ -4,7 +4,7 @@
 use crate::support::ports::free_port;
 use crate::support::program::{run, stdout_of};
 use crate::support::server::{Server, Target, scratch};
-use crate::support::{skipped, wait_until};
+use crate::support::{retry_interrupted, skipped, wait_until};
 use ringkeeper_config::exit::Status;
 use serde_json::Value;
 use std::os::unix::net::UnixDatagram;
@@ -42,7 +42,7 @@ fn systemd_is_notified_of_readiness_and_shutdown() {
         socket.set_read_timeout(Some(Duration::from_secs(120))).unwrap();
         let next = || {
             let mut buffer = [0; 512];
-            let length = socket.recv(&mut buffer).unwrap();
+            let length = retry_interrupted(|| socket.recv(&mut buffer)).unwrap();
             String::from_utf8_lossy(&buffer[..length]).into_owned()
         };
         let wait_for_notification = |what: &str| while !next().lines().any(|line| line == what) {};

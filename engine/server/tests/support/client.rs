@@ -1,10 +1,10 @@
 //! A raw connection, which sends any bytes and returns replies and events in order, and a client on top of it for tests
 //! that use operations.
 
-use super::TIMEOUT;
 use super::wire::{self, Acl, ConnectRequest, ConnectResponse, Dec, Enc, Event, ReplyHeader, Stat, op};
+use super::{TIMEOUT, retry_interrupted};
 use std::io::{self, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
 
 /// Stream below a connection, with or without TLS.
@@ -84,7 +84,7 @@ impl Conn {
             self.buf.drain(..self.start);
             self.start = 0;
             let mut chunk = [0; 64 << 10];
-            match self.stream.read(&mut chunk) {
+            match retry_interrupted(|| self.stream.read(&mut chunk)) {
                 Ok(n @ 1..) => self.buf.extend_from_slice(&chunk[..n]),
                 Err(e) if matches!(e.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut) => {
                     assert!(!self.panics_on_timeout, "the server is silent");
@@ -415,4 +415,33 @@ pub fn get_body(path: &str) -> Enc {
 /// Returns the body of setData for any version.
 pub fn set_body(path: &str, data: &[u8]) -> Enc {
     Enc::new().str(path).buf(Some(data)).i32(-1)
+}
+
+#[test]
+fn an_interrupted_read_is_not_a_closed_connection() {
+    /// Every other read fails as if a signal had arrived.
+    struct Interrupted(TcpStream, bool);
+
+    impl Read for Interrupted {
+        fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+            self.1 = !self.1;
+            if self.1 { Err(io::ErrorKind::Interrupted.into()) } else { self.0.read(buf) }
+        }
+    }
+
+    impl Write for Interrupted {
+        fn write(&mut self, buf: &[u8]) -> io::Result<usize> {
+            self.0.write(buf)
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            self.0.flush()
+        }
+    }
+
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    let socket = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+    listener.accept().unwrap().0.write_all(b"\0\0\0\x02ok").unwrap();
+    let mut conn = Conn::over(Box::new(Interrupted(socket.try_clone().unwrap(), false)), socket);
+    assert_eq!(conn.drain(), [b"ok"]);
 }

@@ -19,6 +19,7 @@ pub mod workload;
 pub mod writers;
 
 use ringkeeper_base::rng::SplitMix64;
+use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 pub use ringkeeper_test_harness::{
@@ -31,6 +32,17 @@ pub struct SetOnDrop<'a>(pub &'a AtomicBool);
 impl Drop for SetOnDrop<'_> {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+/// Repeats a read until no signal interrupts it. The kernel does not restart a read from a socket that has a timeout,
+/// and even without a handler, the SIGCHLD of another test's child process can wake this thread.
+pub fn retry_interrupted<T>(mut read: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+    loop {
+        match read() {
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            result => return result,
+        }
     }
 }
 
