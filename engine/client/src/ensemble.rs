@@ -89,16 +89,4 @@ impl Client {
     pub fn shed_clients(&self, clients: u16) -> Result<(), Error> {
         self.call(&Request::Reconfig(Reconfig::rebalance(clients)), None, None).map(drop)
     }
-
-    /// Former name of [`Client::transfer_leadership`].
-    #[deprecated(since = "0.2.0", note = "renamed to `transfer_leadership`")]
-    pub fn lead(&self, server: u8) -> Result<(), Error> {
-        self.transfer_leadership(server)
-    }
-
-    /// Former name of [`Client::shed_clients`].
-    #[deprecated(since = "0.2.0", note = "renamed to `shed_clients`")]
-    pub fn send_away(&self, clients: u16) -> Result<(), Error> {
-        self.shed_clients(clients)
-    }
 }

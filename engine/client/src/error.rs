@@ -119,12 +119,6 @@ pub fn io_error_message(error: &std::io::Error) -> String {
     text.split(" (os error").next().unwrap_or(&text).to_owned()
 }
 
-/// Former name of [`io_error_message`].
-#[deprecated(since = "0.2.0", note = "renamed to `io_error_message`")]
-pub fn brief(error: &std::io::Error) -> String {
-    io_error_message(error)
-}
-
 /// Returns the name of an error in ZooKeeper's Java client.
 ///
 /// Source: `KeeperException.getCodeMessage`.

@@ -65,13 +65,6 @@ pub use sasl::Login;
 pub use stream::Tls;
 pub use subtree::Deletion;
 
-#[allow(deprecated, reason = "released name")]
-pub use error::brief;
-/// Former name of [`ProbeError`].
-// A type alias would break `use Trouble::*`.
-#[deprecated(since = "0.2.0", note = "renamed to `ProbeError`")]
-pub use probe::ProbeError as Trouble;
-
 /// Compiles the example in the README.
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

@@ -16,15 +16,13 @@ pub struct Options {
     /// for a server that accepts writes.
     pub read_only: bool,
     /// The [connection timeout](Options::connection_timeout).
-    #[deprecated(since = "0.2.0", note = "use `connection_timeout` and `with_connection_timeout`")]
-    pub patience: Duration,
+    pub connection_timeout: Duration,
     /// TLS settings; `None` for a plain connection.
     pub tls: Option<Tls>,
     /// SASL credentials, used on every connection; `None` disables SASL.
     pub login: Option<Login>,
 }
 
-#[allow(deprecated, reason = "a public field cannot have an alias, so `patience` still holds the connection timeout")]
 impl Options {
     /// Creates options with ZooKeeper's default session timeout (30 s), and a 1 s wait for a connection.
     pub const fn new(servers: HostList) -> Options {
@@ -32,7 +30,7 @@ impl Options {
             servers,
             timeout: Duration::from_secs(30),
             read_only: false,
-            patience: Duration::from_secs(1),
+            connection_timeout: Duration::from_secs(1),
             tls: None,
             login: None,
         }
@@ -44,13 +42,13 @@ impl Options {
     ///
     /// [`Error::NoServer`]: crate::Error::NoServer
     pub const fn connection_timeout(&self) -> Duration {
-        self.patience
+        self.connection_timeout
     }
 
     /// Sets the [connection timeout](Options::connection_timeout).
     #[must_use]
     pub const fn with_connection_timeout(mut self, timeout: Duration) -> Options {
-        self.patience = timeout;
+        self.connection_timeout = timeout;
         self
     }
 

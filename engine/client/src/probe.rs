@@ -96,38 +96,6 @@ impl ProbeError {
     }
 }
 
-impl ProbeError {
-    /// Former name of [`ProbeError::from_srvr`].
-    #[deprecated(since = "0.2.0", note = "renamed to `from_srvr`")]
-    pub fn of(srvr: &str) -> Option<ProbeError> {
-        ProbeError::from_srvr(srvr)
-    }
-
-    /// Former name of [`ProbeError::probe`].
-    #[deprecated(since = "0.2.0", note = "renamed to `probe`")]
-    pub fn at(server: SocketAddr, timeout: Duration) -> Option<ProbeError> {
-        ProbeError::probe(server, timeout)
-    }
-
-    /// Former name of [`ProbeError::from_io_error`].
-    #[deprecated(since = "0.2.0", note = "renamed to `from_io_error`")]
-    pub fn of_failure(error: &std::io::Error, server: SocketAddr, timeout: Duration) -> Option<ProbeError> {
-        ProbeError::from_io_error(error, server, timeout)
-    }
-
-    /// Former name of [`ProbeError::from_empty_response`].
-    #[deprecated(since = "0.2.0", note = "renamed to `from_empty_response`")]
-    pub fn of_silence(server: SocketAddr, timeout: Duration) -> ProbeError {
-        ProbeError::from_empty_response(server, timeout)
-    }
-
-    /// Former name of [`ProbeError::summary`].
-    #[deprecated(since = "0.2.0", note = "renamed to `summary`")]
-    pub fn brief(&self) -> &str {
-        self.summary()
-    }
-}
-
 impl std::error::Error for ProbeError {}
 
 impl fmt::Display for ProbeError {

@@ -66,27 +66,9 @@ pub fn send_command_on(mut stream: impl Read + Write, command: &str, max_bytes: 
     Ok(String::from_utf8_lossy(&response).into_owned())
 }
 
-/// Former name of [`send_command`].
-#[deprecated(since = "0.2.0", note = "renamed to `send_command`")]
-pub fn ask(server: SocketAddr, word: &str, timeout: Duration) -> io::Result<String> {
-    send_command(server, word, timeout)
-}
-
-/// Former name of [`send_command_tls`].
-#[deprecated(since = "0.2.0", note = "renamed to `send_command_tls`")]
-pub fn ask_over(tls: Option<&Tls>, server: (&str, SocketAddr), word: &str, timeout: Duration) -> io::Result<String> {
-    send_command_tls(tls, server, word, timeout)
-}
-
 /// Returns true if the response says that the command is not in the server's `4lw.commands.whitelist`.
 pub fn is_not_allowed(response: &str) -> bool {
     response.contains(NOT_WHITELISTED)
-}
-
-/// Former name of [`is_not_allowed`].
-#[deprecated(since = "0.2.0", note = "renamed to `is_not_allowed`")]
-pub fn is_refused(response: &str) -> bool {
-    is_not_allowed(response)
 }
 
 /// Returns true if the response says that the server is running but serves no clients, for example without a quorum.
