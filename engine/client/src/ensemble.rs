@@ -1,12 +1,10 @@
 //! Operations that administer the ensemble.
 
 use crate::client::Client;
-use crate::code;
 use crate::error::Error;
 use crate::operations::decode_data;
 use crate::pending::Registration;
 use crate::watches::Watch;
-use ringkeeper_protocol::frame::LEVEL_ADMISSIONS;
 use ringkeeper_protocol::ids::{ServerId, Stat, Zxid};
 use ringkeeper_protocol::jute::{Reconfig, Request};
 use std::borrow::Cow;
@@ -66,22 +64,8 @@ impl Client {
 
     /// Finalizes an upgrade: the servers may write formats that the previous release cannot read. Only Ringkeeper's
     /// servers know the request. It is rejected with `NoNode` while a member is unreachable or runs an older release.
-    /// If the leader itself runs an older release, the upgrade is finalized only to that one.
     pub fn finalize_upgrade(&self) -> Result<(), Error> {
-        let send = |request| self.call(&Request::Reconfig(request), None, None).map(drop);
-        match send(Reconfig::finalize_upgrade()) {
-            // An older leader takes an unknown level for an invalid change of the members.
-            Err(Error::Refused {
-                code:
-                    code::RECONFIG_DISABLED
-                    | code::UNIMPLEMENTED
-                    | code::NEW_CONFIG_NO_QUORUM
-                    | code::MARSHALLING_ERROR
-                    | code::BAD_ARGUMENTS,
-                ..
-            }) => send(Reconfig::finalize_to(LEVEL_ADMISSIONS)),
-            result => result,
-        }
+        self.call(&Request::Reconfig(Reconfig::finalize_upgrade()), None, None).map(drop)
     }
 
     /// Makes the connected server close up to `clients` idle connections, so that their clients move to other servers.

@@ -194,8 +194,7 @@ fn finalize_sets_only_a_level_that_the_tool_and_all_members_know() {
     wait_until("the new ensemble takes the common level", || levels() == expected);
     json_object(&[&"members", &"-s", &hosts, &"lead", &"3"]);
     let output = ringkeeper(&[&"members", &"-s", &hosts, &"--auth", &"digest:super:admin", &"finalize"]);
-    assert_eq!(output.status, Some(0), "{output:?}");
-    assert_eq!(output.err.contains("the leader runs another release"), has_newer_formats_than(&old), "{output:?}");
+    assert_eq!(output.status == Some(0), !has_newer_formats_than(&old), "{output:?}");
 
     ensemble[2].stop();
     ensemble.leader_without(2);

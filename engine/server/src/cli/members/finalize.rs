@@ -20,7 +20,8 @@ pub(super) fn finalize(connector: &Connector) -> Result<Report, String> {
     let survey = || committed.as_ref().map_or_else(Survey::default, |committed| Survey::collect(connector, committed));
     match client.finalize_upgrade() {
         Ok(()) => {
-            note_result(connector);
+            // Not on standard output, because scripts parse the report.
+            eprintln!("note: finalized: the format level is {FORMAT_LEVEL}");
             Ok(Report { survey: survey(), ..Report::default() })
         }
         Err(Error::Refused { code: code::NO_NODE, .. }) => Err(format!(
@@ -30,21 +31,6 @@ pub(super) fn finalize(connector: &Connector) -> Result<Report, String> {
         )),
         Err(error) => Err(errors::describe_admin_error(&error)),
     }
-}
-
-/// Prints the level that was reached, to standard error because scripts parse the report. The request succeeds with an
-/// older leader, too, but leaves the level where that release has it.
-fn note_result(connector: &Connector) {
-    let is_this_release = |version: &String| version.contains(env!("CARGO_PKG_VERSION"));
-    let is_done = |sample: &Sample| !sample.is_upgrade_pending && sample.version.as_ref().is_some_and(is_this_release);
-    let result = if poll_any_server(connector, is_done) {
-        format!("the format level is {FORMAT_LEVEL}, which `restore --path` can use, and releases before 0.4.0 reject")
-    } else if poll_any_server(connector, |_| true) {
-        "the leader runs another release than this command, so only the formats of both are enabled".to_owned()
-    } else {
-        "the formats that both the leader and this command know are enabled".to_owned()
-    };
-    eprintln!("note: finalized: {result}");
 }
 
 /// Polls the servers of the command line. Returns true if one is serving and satisfies `predicate`.

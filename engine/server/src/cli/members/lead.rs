@@ -13,7 +13,7 @@ pub(super) fn lead(connector: &Connector, id: u8) -> Result<Report, String> {
     let before = Survey::collect(connector, &committed);
     before.check_voter(id)?;
     if let Err(error) = request_transfer(connector, id) {
-        // An earlier release may report an error although the transfer has succeeded.
+        // The transfer may have succeeded although its response was lost.
         let survey = Survey::collect(connector, &committed);
         if survey.leader() != Some(id) {
             return Err(errors::describe_transfer_error(&error, id, &survey));

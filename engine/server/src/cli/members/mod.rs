@@ -107,7 +107,6 @@ enum Action {
     Balance,
     /// Finalize an upgrade or a takeover: afterwards a downgrade is not possible, and sessions expire in a rollback to
     /// ZooKeeper
-    #[command(alias = "finalise")]
     Finalize,
 }
 
