@@ -120,19 +120,6 @@ fn memory_pressure_is_reported_in_the_header_whichever_server_has_it() {
 }
 
 #[test]
-fn the_client_of_the_first_release_keeps_zookeepers_codes() {
-    let server = Server::start(Target::Ringkeeper, &[]);
-    let mut client = Client::connect(server.addr());
-    let change = Reconfig { joining: None, leaving: Some("2"), members: None, version: -1 };
-    for _ in 0..2 {
-        // The requests of `children_with_data`.
-        client.get("/keeper/feature_flags", false).unwrap();
-        client.call(506, Enc::new().str("/").bool(false).raw(&[0]).bool(true).bool(true)).unwrap();
-        assert_eq!([code(client.reconfig(&change)), code(client.exists("/keeper", false))], [-123, -101]);
-    }
-}
-
-#[test]
 fn missing_authentication_is_reported_to_clickhouses_first_request() {
     let server =
         Server::start(Target::Ringkeeper, &[("enforce.auth.enabled", "true"), ("enforce.auth.schemes", "digest")]);

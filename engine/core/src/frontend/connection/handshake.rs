@@ -17,8 +17,6 @@ pub struct Handshake {
     version: i32,
     wide_xids: Option<WideXids>,
     dialect: Dialect,
-    /// The last request asked for the extensions of ClickHouse Keeper.
-    follows_extensions: bool,
 }
 
 impl Handshake {
@@ -65,43 +63,13 @@ impl Handshake {
 
     /// Notes that the client has asked for the extensions of ClickHouse Keeper.
     pub fn asked_for_extensions(&mut self) {
-        self.follows_extensions = true;
-        if self.dialect == Dialect::ZooKeeper {
-            self.dialect = Dialect::ClickHouse;
-        }
+        self.dialect = Dialect::ClickHouse;
     }
 
-    /// Notes the opcode of each request, also to recognize `ringkeeper-client` 0.1.0. That asks for the extensions like
-    /// ClickHouse, right before each of the three that it uses, but knows only ZooKeeper's error codes. ClickHouse
-    /// never declines read-only sessions.
+    /// Notes the opcode of each request.
     pub fn note_request(&mut self, op: Option<OpCode>) {
         if !matches!(op, Some(OpCode::SetWatches | OpCode::SetWatches2 | OpCode::Auth | OpCode::Sasl)) {
             self.resumed_at = None;
-        }
-        if core::mem::take(&mut self.follows_extensions)
-            && matches!(op, Some(OpCode::ListWithStatsAndData | OpCode::ListRecursive | OpCode::RemoveRecursive))
-            && self.read_only == Some(false)
-        {
-            self.dialect = Dialect::FirstRelease;
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn client_0_1_is_recognized_only_by_an_extension_right_after_the_feature_flags() {
-        for (read_only, first, expected) in [
-            (Some(false), OpCode::ListRecursive, Dialect::FirstRelease),
-            (Some(false), OpCode::Ping, Dialect::ClickHouse),
-            (Some(true), OpCode::ListRecursive, Dialect::ClickHouse),
-        ] {
-            let mut handshake = Handshake { read_only, ..Handshake::default() };
-            handshake.asked_for_extensions();
-            [first, OpCode::ListRecursive].into_iter().for_each(|op| handshake.note_request(Some(op)));
-            assert_eq!(handshake.dialect(), expected, "{read_only:?}, {first:?}");
         }
     }
 }

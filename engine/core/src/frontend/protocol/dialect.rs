@@ -19,9 +19,6 @@ pub enum Dialect {
     ZooKeeper,
     /// The client has asked for the extensions of ClickHouse Keeper.
     ClickHouse,
-    /// The client has asked for the extensions as `ringkeeper-client` 0.1.0 does. Only a multiRead has ClickHouse
-    /// Keeper's form.
-    FirstRelease,
 }
 
 /// The step of a multi that an error is attributed to.
@@ -36,7 +33,7 @@ impl Dialect {
     /// Returns the number that is sent for an error.
     pub const fn code(self, error: ErrorCode) -> i32 {
         match self {
-            Dialect::ZooKeeper | Dialect::FirstRelease => error.wire(),
+            Dialect::ZooKeeper => error.wire(),
             Dialect::ClickHouse => clickhouse_code(error),
         }
     }

@@ -124,7 +124,7 @@ impl<'a> Reader<'a> {
         // A multiRead is validated once, and then read part by part.
         let decoded = match op {
             OpCode::MultiRead if has_begun => Ok(None),
-            OpCode::MultiRead if dialect != Dialect::ZooKeeper => {
+            OpCode::MultiRead if dialect == Dialect::ClickHouse => {
                 read_parts(body).map(|parts| Some(Request::MultiReadOfParts(parts))).map_err(DecodeError::Malformed)
             }
             _ => Request::decode(op.wire(), body).map(Some),
@@ -191,7 +191,7 @@ impl<'a> Reader<'a> {
         progress: &mut Progress,
         reply: &mut ReplyFrame<'_>,
     ) -> Result<Step, ErrorCode> {
-        let is_clickhouse = self.requester.dialect != Dialect::ZooKeeper;
+        let is_clickhouse = self.requester.dialect == Dialect::ClickHouse;
         while progress.parts_left > 0 {
             let mut rest = jute::Reader::new(&body[progress.offset..]);
             let request = match is_clickhouse {

@@ -52,7 +52,7 @@ impl Reader<'_> {
         let (next, parts_left) = (progress.offset, progress.parts_left);
         // A listing that is under way has its watch.
         let begun = progress.walk.as_ref().map(|_| next);
-        let is_dialect = self.requester.dialect != Dialect::ZooKeeper;
+        let is_clickhouse = self.requester.dialect == Dialect::ClickHouse;
         let mut set = |offset, request: &Request<'_>| {
             if Some(offset) != begun && !self.set_watch_of(request, offset, progress) {
                 rejected.push(offset);
@@ -60,7 +60,7 @@ impl Reader<'_> {
         };
         if read.op != OpCode::MultiRead {
             set(0, &Request::decode(read.op.wire(), read.body).expect(VALID));
-        } else if is_dialect {
+        } else if is_clickhouse {
             let mut rest = jute::Reader::new(&read.body[next..]);
             for _ in 0..parts_left {
                 set(read.body.len() - rest.rest().len(), &Part::read(&mut rest).expect(VALID).0);

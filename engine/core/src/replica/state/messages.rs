@@ -52,11 +52,11 @@ pub(crate) enum ForwardedKind {
     Request { attached: u64, cxid: i32, op: i32, identity: u32, body: u32 },
 }
 
-/// A [`RequestedPassword`]. It occupies bytes that are padding in release 0.1, which ignores them and sends zeros: the
-/// first variant.
+/// A [`RequestedPassword`] in a message.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy)]
 pub(crate) enum ForwardedPassword {
-    Derived,
+    /// Never sent. It keeps the numbers of the other variants.
+    Reserved,
     Any,
     Given([u8; 16]),
 }
@@ -64,7 +64,6 @@ pub(crate) enum ForwardedPassword {
 impl From<RequestedPassword> for ForwardedPassword {
     fn from(wanted: RequestedPassword) -> ForwardedPassword {
         match wanted {
-            RequestedPassword::Derived => ForwardedPassword::Derived,
             RequestedPassword::Any => ForwardedPassword::Any,
             RequestedPassword::Given(password) => ForwardedPassword::Given(password.0),
         }
@@ -74,8 +73,7 @@ impl From<RequestedPassword> for ForwardedPassword {
 impl From<ForwardedPassword> for RequestedPassword {
     fn from(forwarded: ForwardedPassword) -> RequestedPassword {
         match forwarded {
-            ForwardedPassword::Derived => RequestedPassword::Derived,
-            ForwardedPassword::Any => RequestedPassword::Any,
+            ForwardedPassword::Reserved | ForwardedPassword::Any => RequestedPassword::Any,
             ForwardedPassword::Given(bytes) => RequestedPassword::Given(Password(bytes)),
         }
     }
@@ -324,23 +322,6 @@ mod tests {
         }
         let fulfilled = Decision { outcome: Outcome::Fulfilled, released_by: Zxid(8), round: 5 };
         assert_eq!(ForwardedDecision::new(7, &fulfilled).decision(), Some(fulfilled));
-    }
-
-    #[test]
-    fn the_password_of_a_new_session_is_in_the_padding_of_release_0_1() {
-        #[derive(Archive, Serialize, Deserialize, PartialEq, Debug)]
-        enum OldKind {
-            Open { timeout_ms: i32 },
-            Resume { passwd: u32, timeout_ms: i32 },
-            Request { attached: u64, cxid: i32, op: i32, identity: u32, body: u32 },
-        }
-        let old = rkyv::to_bytes::<RkyvError>(&OldKind::Open { timeout_ms: 7 }).unwrap();
-        let read = rkyv::from_bytes::<ForwardedKind, RkyvError>(&old).unwrap();
-        assert!(matches!(read, ForwardedKind::Open { timeout_ms: 7, password: ForwardedPassword::Derived }));
-        let new = ForwardedKind::Open { timeout_ms: 7, password: ForwardedPassword::Given([0xff; 16]) };
-        let new = rkyv::to_bytes::<RkyvError>(&new).unwrap();
-        assert_eq!(new.len(), old.len());
-        assert_eq!(rkyv::from_bytes::<OldKind, RkyvError>(&new).unwrap(), OldKind::Open { timeout_ms: 7 });
     }
 
     #[test]

@@ -36,8 +36,6 @@ pub(crate) struct Decision {
 /// The password that the client's server wants for a new global session.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum RequestedPassword {
-    /// The server runs release 0.1, and may have given the client the derived password already.
-    Derived,
     /// The leader chooses, and the client gets the password from the transaction.
     Any,
     /// The client has this one, from its local session.

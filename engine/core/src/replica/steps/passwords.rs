@@ -32,7 +32,7 @@ impl Replica {
         match wanted {
             RequestedPassword::Given(password) => password,
             RequestedPassword::Any if !self.derives_passwords(tree) => self.random_password(id),
-            RequestedPassword::Any | RequestedPassword::Derived => Password::derived(id),
+            RequestedPassword::Any => Password::derived(id),
         }
     }
 
