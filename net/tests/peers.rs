@@ -308,12 +308,12 @@ pub fn batch(prev: u64, count: u64, body: &[u8]) -> Arc<FrameBatch> {
     Arc::new(FrameBatch::new(bytes))
 }
 
-/// Returns a valid greeting of version 9; `change` may spoil it before its checksum is computed.
+/// Returns a valid greeting of version 10; `change` may spoil it before its checksum is computed.
 pub fn greeting(sender: u8, receiver: u8, change: impl FnOnce(&mut [u8; 64])) -> [u8; 64] {
     let mut bytes = [0; 64];
     bytes[..6].copy_from_slice(b"RKPEER");
-    bytes[8] = 9;
-    bytes[10] = 9;
+    bytes[8] = 10;
+    bytes[10] = 10;
     bytes[12] = sender;
     bytes[13] = receiver;
     bytes[16..24].copy_from_slice(&incarnation(sender).to_le_bytes());

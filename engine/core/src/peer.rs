@@ -285,9 +285,10 @@ const SEED: u8 = 2;
 const FULL: u8 = 3;
 /// Set with [`LOST_DATA`] if the server lacks only the end of its history.
 const LOST_TAIL: u8 = 5;
-/// Releases 0.4.0 and 0.5.0 still look at these bits for voter sets (4), changes of the members (6) and groups (7).
+/// Bits for voter sets (4), changes of the members (6) and groups (7). Release 0.5.0 misreads a status without them,
+/// and cannot be rejected while 0.6.0 is accepted: both speak version 10 of the link protocol.
 const FEATURES: u8 = 0b1101_0000;
-/// They also look at these, in a leader's field `of`, for local sessions and ClickHouse Keeper's dialect.
+/// The same holds for these, in a leader's field `of`, for local sessions and ClickHouse Keeper's dialect.
 const LEADER_FEATURES: u8 = 0b11;
 
 fn rights_bits(rights: VotingRights) -> u8 {

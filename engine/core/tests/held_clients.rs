@@ -21,14 +21,13 @@ fn id(at: usize) -> ServerId {
 /// Three voters and an observer.
 struct Ensemble {
     servers: [Server; 4],
-    reports_silence: bool,
     /// A server that runs no iteration.
     stopped: Option<usize>,
 }
 
 impl Ensemble {
     /// Links all servers but [`FOLLOWER`].
-    fn without_follower(timeout_ms: i32, reports_silence: bool) -> Ensemble {
+    fn without_follower(timeout_ms: i32) -> Ensemble {
         let servers = core::array::from_fn(|at| {
             let config = ReplicaConfig {
                 id: id(at),
@@ -43,7 +42,7 @@ impl Ensemble {
             let epochs = Epochs { accepted, current, ensemble: 7, standing: Standing::Member, ..Epochs::default() };
             Server::recover(config, FrontendConfig::default(), epochs, Tree::new())
         });
-        let mut ensemble = Ensemble { servers, reports_silence, stopped: None };
+        let mut ensemble = Ensemble { servers, stopped: None };
         [(1, 2), (1, 3), (2, 3)].into_iter().for_each(|(a, b)| ensemble.link(a, b));
         ensemble.run(2500, |_, _, _| false);
         let leader = &ensemble.servers[LEADER].replica;
@@ -51,8 +50,8 @@ impl Ensemble {
         ensemble
     }
 
-    fn start(timeout_ms: i32, reports_silence: bool) -> Ensemble {
-        let mut ensemble = Ensemble::without_follower(timeout_ms, reports_silence);
+    fn start(timeout_ms: i32) -> Ensemble {
+        let mut ensemble = Ensemble::without_follower(timeout_ms);
         (1..4).for_each(|other| ensemble.link(FOLLOWER, other));
         ensemble.run(1000, |_, _, _| false);
         ensemble
@@ -60,12 +59,11 @@ impl Ensemble {
 
     /// Creates a link, or replaces it and drops its messages.
     fn link(&mut self, a: usize, b: usize) {
-        let traits = LinkTraits { reports_silence: self.reports_silence, ..LinkTraits::CURRENT };
         for (at, peer) in [(a, id(b)), (b, id(a))] {
             let server = &mut self.servers[at];
             server.iterate();
             server.outbox.retain(|(to, _)| *to != peer);
-            server.input(Input::LinkUp(peer, traits));
+            server.input(Input::LinkUp(peer, LinkTraits::CURRENT));
         }
     }
 
@@ -80,7 +78,6 @@ impl Ensemble {
                 server.sync();
             }
             for (peer, message) in core::mem::take(&mut server.outbox) {
-                assert!(self.reports_silence || !matches!(message, Message::Unheard { .. }));
                 let to = usize::from(peer.0) - 1;
                 is_blocked[to] |= self.stopped == Some(to) || blocks(from, to, &message);
                 if is_blocked[to] {
@@ -113,7 +110,7 @@ impl Ensemble {
 #[test]
 fn an_unheard_member_disconnects_a_client_after_half_of_its_timeout() {
     for (member, timeout_ms) in [(FOLLOWER, 4000), (OBSERVER, 4000), (FOLLOWER, 8000), (OBSERVER, 8000)] {
-        let mut ensemble = Ensemble::start(timeout_ms as i32, true);
+        let mut ensemble = Ensemble::start(timeout_ms as i32);
         // An earlier gap raises the leader's failure-detection timeout to its upper bound.
         ensemble.run(1000, |from, _, _| from == member);
         ensemble.client(member);
@@ -125,16 +122,8 @@ fn an_unheard_member_disconnects_a_client_after_half_of_its_timeout() {
 }
 
 #[test]
-fn a_member_of_an_older_release_gets_no_report() {
-    let mut ensemble = Ensemble::start(4000, false);
-    ensemble.client(FOLLOWER);
-    ensemble.run(3000, |from, _, _| from == FOLLOWER);
-    assert!(!ensemble.has_closed(FOLLOWER));
-}
-
-#[test]
 fn short_silences_do_not_add_up() {
-    let mut ensemble = Ensemble::start(4000, true);
+    let mut ensemble = Ensemble::start(4000);
     let conn = ensemble.client(FOLLOWER);
     for _ in 0..5 {
         ensemble.run(1500, |from, _, _| from == FOLLOWER);
@@ -146,7 +135,7 @@ fn short_silences_do_not_add_up() {
 
 #[test]
 fn a_late_withdrawal_disconnects_no_client() {
-    let mut ensemble = Ensemble::start(4000, true);
+    let mut ensemble = Ensemble::start(4000);
     let conn = ensemble.client(FOLLOWER);
     ensemble.run(400, |from, _, _| from == FOLLOWER);
     ensemble.servers[FOLLOWER].send(conn, ReplyHeader::PING, &Request::Ping);
@@ -160,7 +149,7 @@ fn a_late_withdrawal_disconnects_no_client() {
 
 #[test]
 fn a_new_link_that_fails_like_the_last_one_does_not_restart_the_count() {
-    let mut ensemble = Ensemble::start(10_000, true);
+    let mut ensemble = Ensemble::start(10_000);
     let conn = ensemble.client(OBSERVER);
     ensemble.servers[OBSERVER].send(conn, 1, &create("/large", &[0; 2000], 0));
     let exceeds_mtu = |_, _, message: &Message| matches!(message, Message::Payload { bytes, .. } if bytes.len() > 1400);
@@ -175,7 +164,7 @@ fn a_new_link_that_fails_like_the_last_one_does_not_restart_the_count() {
 #[test]
 fn a_paused_follower_or_a_busy_leader_disconnects_no_client() {
     for stopped in [FOLLOWER, LEADER] {
-        let mut ensemble = Ensemble::start(4000, true);
+        let mut ensemble = Ensemble::start(4000);
         let conn = ensemble.client(FOLLOWER);
         ensemble.stopped = Some(stopped);
         let mut heartbeats = Vec::new();
@@ -200,7 +189,7 @@ fn a_paused_follower_or_a_busy_leader_disconnects_no_client() {
 
 #[test]
 fn a_paused_follower_whose_link_was_closed_disconnects_no_client() {
-    let mut ensemble = Ensemble::start(6000, true);
+    let mut ensemble = Ensemble::start(6000);
     let conn = ensemble.client(FOLLOWER);
     ensemble.stopped = Some(FOLLOWER);
     ensemble.run(3300, |_, _, _| false);
@@ -219,7 +208,7 @@ fn a_paused_follower_whose_link_was_closed_disconnects_no_client() {
 #[test]
 fn a_starting_member_holds_handshakes_unless_it_has_much_to_catch_up() {
     for megabytes in [0, 10] {
-        let mut ensemble = Ensemble::without_follower(10_000, true);
+        let mut ensemble = Ensemble::without_follower(10_000);
         let writer = ensemble.client(LEADER);
         (1..4).for_each(|other| ensemble.link(FOLLOWER, other));
         let conn = ensemble.request_session(FOLLOWER);

@@ -22,9 +22,9 @@ pub(crate) enum HandshakeError {
     #[error("the peer supports versions {min} to {max} of the peer protocol, this server {} to {}: upgrade the older \
              of the two", VERSIONS.start(), VERSIONS.end())]
     Versions { min: u16, max: u16 },
-    #[error("server {server} {RELEASE_TOO_OLD} (peer protocol version {version}; this server needs {}, which release 0.4.0 \
+    #[error("server {server} {RELEASE_TOO_OLD} (peer protocol version {version}; this server needs {}, which release 0.6.0 \
              has): upgrade that server, unless the ensemble needs it for a quorum. In that case downgrade this server \
-             and upgrade through 0.4.0 or 0.5.0, or upgrade with all servers stopped", VERSIONS.start())]
+             and upgrade through 0.6.0, or upgrade with all servers stopped", VERSIONS.start())]
     ReleaseTooOld { server: u8, version: u16 },
     #[error(
         "the peer belongs to ensemble \"{theirs}\", this server to \"{ours}\": check the ensemble name and the server \

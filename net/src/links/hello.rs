@@ -32,8 +32,8 @@ use std::ops::RangeInclusive;
 pub(crate) const HELLO_BYTES: usize = 64;
 /// First bytes of every hello.
 pub(crate) const MAGIC: [u8; 6] = *b"RKPEER";
-/// Versions of the link protocol that this program speaks. Version 9 is that of release 0.4.0.
-pub(crate) const VERSIONS: RangeInclusive<u16> = 9..=11;
+/// Versions of the link protocol that this program speaks. Version 10 is that of release 0.6.0.
+pub(crate) const VERSIONS: RangeInclusive<u16> = 10..=11;
 
 const NAME_BYTES: usize = 32;
 const CRC_OFFSET: usize = 60;

@@ -280,8 +280,8 @@ mod tests {
             (hello.version_min, hello.version_max) = (min, max);
             validate(&hello.encode(), Origin::Accepted).map(|peer_info| peer_info.version)
         };
-        assert_eq!([negotiate(1, 9), negotiate(1, 10), negotiate(11, 12)], [Ok(9), Ok(10), Ok(11)]);
+        assert_eq!([negotiate(9, 10), negotiate(11, 12)], [Ok(10), Ok(11)]);
         assert_eq!(negotiate(12, 13), Err(HandshakeError::Versions { min: 12, max: 13 }));
-        assert_eq!(negotiate(1, 8), Err(HandshakeError::ReleaseTooOld { server: 3, version: 8 }));
+        assert_eq!(negotiate(1, 9), Err(HandshakeError::ReleaseTooOld { server: 3, version: 9 }));
     }
 }

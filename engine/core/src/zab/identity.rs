@@ -16,12 +16,9 @@ const SUPERSEDED: u64 = 2;
 
 /// What the handshake of a link has shown about the peer.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-#[allow(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct LinkTraits {
     /// The highest format level that the peer's release reads.
     pub format_level: u32,
-    /// The peer's release sends and reads [`Message::Unheard`](super::Message::Unheard).
-    pub reports_silence: bool,
     /// The peer is at the address that this server has for its number.
     pub is_at_listed_address: bool,
     /// The peer has opened the connection, so it has this server's present address.
@@ -32,13 +29,8 @@ pub struct LinkTraits {
 
 impl LinkTraits {
     /// A peer of this release, which this server has dialled.
-    pub const CURRENT: LinkTraits = LinkTraits {
-        format_level: FORMAT_LEVEL,
-        reports_silence: true,
-        is_at_listed_address: true,
-        is_inbound: false,
-        may_vote: true,
-    };
+    pub const CURRENT: LinkTraits =
+        LinkTraits { format_level: FORMAT_LEVEL, is_at_listed_address: true, is_inbound: false, may_vote: true };
 }
 
 #[derive(Clone, Hash, Debug, Default)]

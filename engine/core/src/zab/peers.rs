@@ -131,8 +131,7 @@ impl Peers {
         timing: &Timing,
         is_spare: impl Fn(ServerId) -> bool,
     ) -> Vec<(ServerId, Duration)> {
-        let peers = self.links.iter().filter(|(_, peer)| peer.traits.reports_silence);
-        let due = peers.filter_map(|(&id, peer)| {
+        let due = self.links.iter().filter_map(|(&id, peer)| {
             let silence = peer.liveness.silence(now);
             // The failure-detection timeout can grow beyond the margin that a short session leaves.
             let excess = silence.saturating_sub(timing.silence_min);

@@ -21,8 +21,6 @@ const LOG_TARGET: &str = "ringkeeper::executor::peer_links";
 
 const _: () =
     assert!(FORMAT_LEVEL == 2, "a new level needs a new version of the link protocol, and a test for it here");
-/// First version of the link protocol that has [`Message::Unheard`].
-const SILENCE_REPORTS_SINCE_VERSION: u16 = 10;
 
 /// Events of the links that the next iteration takes.
 pub(super) struct LinkEvents {
@@ -62,10 +60,8 @@ impl LinkEvents {
 
 impl LinkService for LinkEvents {
     fn up(&self, peer: ServerId, handshake: Handshake) {
-        let Handshake { version, is_at_listed_address, is_inbound, may_vote, .. } = handshake;
-        let reports_silence = version >= SILENCE_REPORTS_SINCE_VERSION;
-        let traits =
-            LinkTraits { format_level: FORMAT_LEVEL, reports_silence, is_at_listed_address, is_inbound, may_vote };
+        let Handshake { is_at_listed_address, is_inbound, may_vote, .. } = handshake;
+        let traits = LinkTraits { format_level: FORMAT_LEVEL, is_at_listed_address, is_inbound, may_vote };
         self.has_new_link.set(true);
         self.inputs.borrow_mut().push(Input::LinkUp(peer, traits));
         self.queue_round_trip(peer, &self.clocks.borrow());

@@ -20,7 +20,6 @@ mod procedures;
 mod read_only;
 mod reconfig;
 mod restarts;
-mod retired_release;
 mod session_passwords;
 mod snapshot_transfer;
 mod stale_dns;

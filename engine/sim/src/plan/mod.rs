@@ -126,11 +126,6 @@ impl Plan {
         !(self.seed / 2).is_multiple_of(3)
     }
 
-    /// Returns the format level that a server announces. In some runs, the first one runs the last release.
-    pub fn level_of(&self, server: usize) -> u32 {
-        ringkeeper_core::tree::FORMAT_LEVEL - u32::from(server == 0 && self.seed % 7 < 2)
-    }
-
     pub fn durability_of(&self, server: usize) -> Durability {
         self.durabilities.get(server).copied().unwrap_or_default()
     }

@@ -337,17 +337,12 @@ impl World {
     fn observe(&mut self, at: usize) {
         if let Some(process) = &self.servers[at].process {
             check_invariants(self.plan.defects, at, || process.replica().invariants());
-            // Clients may have removed the first server.
-            let highest = if self.plan.members.is_some() { u32::MAX } else { self.plan.level_of(0) };
-            let level = process.tree().admissions().level();
-            assert!(level <= highest, "server {at} has format level {level}, which server 0 cannot read");
             let alarm = process.replica().explain_divergence();
             assert_eq!(
                 process.replica().measures().digest_mismatches,
                 0,
                 "server {at} reports a difference: {alarm:?}"
             );
-            self.upgrade_if_outdated(level);
         }
         let before = self.check.order.last();
         let last = self.servers[at].process.as_ref().map(|process| process.tree().last_zxid());

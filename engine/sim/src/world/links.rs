@@ -4,7 +4,6 @@ use super::server::{Server, id, number};
 use super::{DIAL, Event, World};
 use crate::server::LinkRequest;
 use crate::trace::{MS, Time, US};
-use ringkeeper_core::frame::FORMAT_LEVEL;
 use ringkeeper_core::frame::{Frame, FrameBuf};
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_core::peer;
@@ -256,17 +255,6 @@ impl World {
         lists(a, b) && lists(b, a) && !(observe && self.plan.uses_observer_master)
     }
 
-    /// Upgrades the first server if the others have finalized without it. No leader would accept it again otherwise.
-    pub(super) fn upgrade_if_outdated(&mut self, level: u32) {
-        if level > self.plan.level_of(0) && !std::mem::replace(&mut self.is_upgraded, true) {
-            for peer in 1..self.servers.len() {
-                if self.net.is_linked(0, peer) {
-                    self.relink(0, peer);
-                }
-            }
-        }
-    }
-
     /// Makes a new link. An end that still has an old one learns first that it is gone.
     fn relink(&mut self, a: usize, b: usize) {
         for (at, peer) in [(a, b), (b, a)] {
@@ -278,11 +266,8 @@ impl World {
         self.net.link(a, b);
         self.trace.note(self.now, &[6, a as u64, b as u64]);
         self.trace.say(self.now, || format!("link {a} - {b}"));
-        let [of_a, of_b] = [a, b].map(|at| if self.is_upgraded { FORMAT_LEVEL } else { self.plan.level_of(at) });
-        // Both ends see the lower version.
-        let traits = LinkTraits { format_level: of_a.min(of_b), reports_silence: of_a == of_b, ..LinkTraits::CURRENT };
-        self.bring(a, Input::LinkUp(id(b), traits));
-        self.bring(b, Input::LinkUp(id(a), traits));
+        self.bring(a, Input::LinkUp(id(b), LinkTraits::CURRENT));
+        self.bring(b, Input::LinkUp(id(a), LinkTraits::CURRENT));
         // The servers measure whole milliseconds.
         let round_trip = 2 * self.plan.limits.delay(a, b) / MS * MS;
         if round_trip > 0 {

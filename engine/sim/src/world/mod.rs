@@ -52,8 +52,6 @@ pub struct World {
     went_wrong: bool,
     /// A leader has been established since all servers have the list of all voters.
     grown: bool,
-    /// All servers run this release, whatever the plan says of the first one.
-    is_upgraded: bool,
     /// Members that clients are to give the ensemble, to be left alone after that.
     pub successors: Option<VoterSet>,
     /// Time of the last change of a server's role.
@@ -87,7 +85,6 @@ impl World {
             fault_free: false,
             went_wrong: false,
             grown: false,
-            is_upgraded: false,
             successors: None,
             role_changed: 0,
             leaders_ended: [0; 2],

@@ -75,8 +75,6 @@ pub(super) struct World {
     pub(super) observers: BTreeSet<usize>,
     /// `None` without an oracle; otherwise the server that may go on alone, if one may.
     pub(super) oracle: Option<Option<usize>>,
-    /// Servers of release 0.4.0, which do not report silence.
-    pub(super) old: BTreeSet<usize>,
     /// A server that cannot read the newest format level.
     pub(super) old_format: Option<usize>,
     /// The last round in which each server was confirmed as the leader.
@@ -108,9 +106,6 @@ impl World {
         world.history_bytes = if world.rng.permille(500) { 1 + world.rng.below(2_000) } else { 1 << 20 };
         // A separate generator, so that the draws of the first one stay as they are.
         let mut others = Rng(seed ^ 0x01D);
-        if others.permille(200) {
-            world.old.insert(others.below(count as u64) as usize);
-        }
         if others.permille(250) {
             world.add_observers(2);
         }
@@ -321,7 +316,6 @@ impl World {
                     for (at, other) in [(a, b), (b, a)] {
                         let traits = LinkTraits {
                             format_level: LinkTraits::CURRENT.format_level - u32::from(self.old_format == Some(other)),
-                            reports_silence: !self.old.contains(&a) && !self.old.contains(&b),
                             is_inbound: at == a,
                             ..LinkTraits::CURRENT
                         };
@@ -526,11 +520,9 @@ impl World {
         if !self.up.contains(&(from.min(to), from.max(to))) {
             return;
         }
-        let is_new = matches!(message, Message::Unheard { .. });
         if matches!(message, Message::UpToDateFor { .. }) && self.observers.contains(&to) {
             self.note("replicated by a follower");
         }
-        assert!(!is_new || !self.old.contains(&to), "server {to} cannot read {message:?}");
         let jitter = if self.rng.permille(20) { 30 } else { 2 };
         let far = if from == 0 || to == 0 { self.far } else { 0 };
         let arrives = self.now + self.everywhere + far + self.rng.below(jitter);
