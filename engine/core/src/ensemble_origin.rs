@@ -8,8 +8,6 @@ const PREFIX_SHIFT: u32 = 40;
 pub enum EnsembleOrigin {
     /// "ZKT": it has taken over from ZooKeeper, to which the sessions may return.
     Takeover = 0x5a_4b54,
-    /// "IMP": `import` or `restore` has written its data, so it has no release to return to.
-    Import = 0x49_4d50,
 }
 
 impl EnsembleOrigin {

@@ -167,7 +167,7 @@ fn the_leader_stores_the_password_that_the_client_of_a_follower_has() {
 }
 
 #[test]
-fn a_standalone_server_finalizes_itself_only_in_a_new_directory_and_without_a_takeover() {
+fn a_standalone_server_finalizes_itself_except_after_a_takeover() {
     let level = |epochs, copies| {
         let config = ReplicaConfig { is_standalone: true, copies, ..config(1) };
         let mut server = Server::recover(config, FrontendConfig::default(), epochs, Tree::new());
@@ -176,8 +176,8 @@ fn a_standalone_server_finalizes_itself_only_in_a_new_directory_and_without_a_ta
     };
     let (accepted, current, standing) = (Epoch(1), Epoch(1), Standing::Member);
     let existing = Epochs { accepted, current, ensemble: 7, standing, ..Epochs::default() };
-    assert_eq!(level(Epochs::default(), false), ringkeeper_core::tree::FORMAT_LEVEL);
-    assert_eq!([level(Epochs::default(), true), level(existing, false), level(existing, true)], [0; 3]);
+    assert_eq!([level(Epochs::default(), false), level(existing, false)], [2; 2]);
+    assert_eq!([level(Epochs::default(), true), level(existing, true)], [0; 2]);
 }
 
 #[test]

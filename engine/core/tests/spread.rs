@@ -32,7 +32,13 @@ impl Spread {
 
     pub fn start_with(replica: ReplicaConfig, frontend: &FrontendConfig) -> Spread {
         let tree = Tree::new();
-        let replica = Replica::new(replica, Epochs::default(), &tree, Vec::new(), Default::default());
+        let replica = Replica::new(
+            crate::support::without_finalization(replica),
+            Epochs::default(),
+            &tree,
+            Vec::new(),
+            Default::default(),
+        );
         let config = |index| FrontendConfig { index, with_replica: false, ..frontend.clone() };
         let totals = Arc::default();
         let frontends =

@@ -51,6 +51,12 @@ pub enum Read {
     Event { kind: i32, path: String, zxid: i64 },
 }
 
+/// Keeps a server from finalizing itself, so that a test's own transactions are the only ones. A takeover has that
+/// effect, and no other one unless the server has a key for passwords.
+pub fn without_finalization(config: ReplicaConfig) -> ReplicaConfig {
+    ReplicaConfig { took_over: config.took_over || config.password_key.is_none(), ..config }
+}
+
 impl Server {
     pub fn start() -> Server {
         Server::start_with(ReplicaConfig::default(), FrontendConfig::default())
@@ -62,7 +68,7 @@ impl Server {
 
     pub fn recover(config: ReplicaConfig, frontend: FrontendConfig, epochs: Epochs, tree: Tree) -> Server {
         let mut server = Server {
-            replica: Replica::new(config, epochs, &tree, Vec::new(), Default::default()),
+            replica: Replica::new(without_finalization(config), epochs, &tree, Vec::new(), Default::default()),
             tree,
             frontend: Frontend::new(FrontendConfig {
                 iteration_work: frontend.iteration_work.min(ITERATION),

@@ -89,19 +89,6 @@ impl Zab {
         self.shared.peers.ids().map(|peer| self.level_of(peer)).fold(FORMAT_LEVEL, u32::min)
     }
 
-    /// Returns true if this server leads the first epoch of a new ensemble, other than that of a standalone server.
-    pub fn has_bootstrapped(&self) -> bool {
-        let Some(leading) = self.leading() else { return false };
-        // A single voter that still has `ensemble.bootstrap` begins every epoch as a seed.
-        let is_first = !self.shared.is_only_voter() || (self.shared.settings().reconfigurable && leading.began_empty());
-        is_first && leading.has_bootstrapped()
-    }
-
-    /// Returns true if this server leads the first epoch of a disk that was empty.
-    pub fn began_empty(&self) -> bool {
-        self.leading().is_some_and(|leading| leading.began_empty())
-    }
-
     /// Returns a warning if this server leads, and a linked one cannot read the format level.
     pub fn level_warning(&self) -> Option<String> {
         self.leading()?;
@@ -116,11 +103,6 @@ impl Zab {
     /// Returns the format level at the end of the history, committed or not.
     pub fn format_level(&self) -> u32 {
         self.shared.identity.admissions.level()
-    }
-
-    /// Returns true if this server leads, and had no transaction when its epoch began.
-    pub fn leads_without_earlier_history(&self) -> bool {
-        self.leading().is_some_and(|leading| leading.has_no_earlier_history())
     }
 
     /// Notes that this leader has proposed to finalize the upgrade.

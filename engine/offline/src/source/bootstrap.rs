@@ -7,7 +7,6 @@
 use crate::directories::{Directories, new_identity};
 use crate::unfinished::Unfinished;
 use anyhow::Context as _;
-use ringkeeper_core::ensemble_origin::EnsembleOrigin;
 use ringkeeper_core::ids::{Epoch, Standing, WallMs};
 use ringkeeper_core::tree::Tree;
 use ringkeeper_host::clock::Clock;
@@ -69,7 +68,7 @@ fn write(
     let mut log = pollster::block_on(Log::repair_and_start(recovery, &log_disk, DriverKind::Thread, clock.now()))?;
     // Epoch 0 would tell a server that it has no history.
     let epoch = epoch.max(Epoch(1));
-    let ensemble = EnsembleOrigin::Import.id(new_identity());
+    let ensemble = new_identity();
     log.save_epochs(Epochs {
         accepted: epoch,
         current: epoch,

@@ -1,7 +1,6 @@
 //! `restore --path`, from each kind of source.
 
-use crate::ensemble::upgrade::forget_origin;
-use crate::ensemble::upgrade::{fixture_path, format_level, old_program};
+use crate::ensemble::upgrade::{fixture_path, old_program};
 use crate::support::client::{Client, create_body};
 use crate::support::ensemble::{Ensemble, Plan};
 use crate::support::program::{Args, ProgramOutput, assert_fails, command, json_object, json_objects, run};
@@ -137,26 +136,6 @@ fn a_restored_directory_finalizes_itself() {
 }
 
 #[test]
-fn data_of_an_earlier_release_keeps_its_level_until_it_is_finalized() {
-    let mut origin = finalized(&[]);
-    fill(&mut Client::connect(origin.addr()));
-    origin.stop();
-    let (from, mut server) = (origin.data_dir(), Server::prepare(Target::Ringkeeper, &[ADMIN, SUPER]));
-    json_object(&[&"restore", &from, &server.data_dir()]);
-    forget_origin(&server.data_dir());
-    server.restart();
-    shell(&server, "deleteall /app");
-    for cost in ["ringkeeper members finalize", "rules out a downgrade", "`takeover back` then needs"] {
-        assert_rejected(&server, &from, &[], cost);
-    }
-    let address = server.addr().to_string();
-    let finalized = run(&mut command(&[&"members", &"-s", &address, &"--auth", &"digest:super:admin", &"finalize"]));
-    assert!(finalized.err.contains("finalized: the format level is 2"), "{finalized:?}");
-    restore(&server, &from, &[]);
-    assert_restored(&server);
-}
-
-#[test]
 fn the_logs_name_the_caller_of_a_download_and_of_each_kind_of_restore() {
     let mut server = finalized(&[("audit.enable", "true")]);
     let zxid = fill(&mut Client::connect(server.addr()));
@@ -211,23 +190,14 @@ fn stored_subtree_files_are_restored() {
 }
 
 #[test]
-fn a_server_of_the_last_release_restores_only_at_format_level_two() {
+fn a_server_of_the_last_release_restores_a_subtree() {
     let Some(old) = old_program() else { return };
     let mut server = Server::prepare(Target::Ringkeeper, &[ADMIN, SUPER]);
     server.program = old;
     server.restart();
     let mut client = Client::connect(server.addr());
     let zxid = fill(&mut client);
-    client.create("/other", b"", 0).unwrap();
-    // Since 0.5.0, a new standalone server finalizes itself.
-    if json_objects(&[&"log", &"dump", &server.data_dir()]).iter().all(|txn| txn["level"] != 2) {
-        assert_rejected(&server, &server.config_file(), &[&"--to-zxid", &zxid], "upgrade all servers");
-        client.exists("/other", false).unwrap();
-    }
-    if format_level(&server.program) >= 2 {
-        json_object(&[&"members", &"-s", &server.addr().to_string(), &"finalize"]);
-        shell(&server, "deleteall /app");
-        restore(&server, &server.config_file(), &[&"--to-zxid", &zxid]);
-        assert_restored(&server);
-    }
+    shell(&server, "deleteall /app");
+    restore(&server, &server.config_file(), &[&"--to-zxid", &zxid]);
+    assert_restored(&server);
 }

@@ -14,8 +14,6 @@ use crate::support::server::{ADMIN, SUPER, Server, Settings, Target, ringkeeper_
 use crate::support::wire::ConnectRequest;
 use crate::support::workload::{self, NodeView, contents};
 use crate::support::{TIMEOUT, skipped, wait_until};
-use ringkeeper_txnlog::disk::FsDisk;
-use ringkeeper_txnlog::epochs::{self, Epochs};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -35,18 +33,11 @@ pub fn old_program() -> Option<PathBuf> {
 }
 
 /// Returns a program's format level, by the manual's table of versions.
-pub fn format_level(program: &Path) -> u64 {
+fn format_level(program: &Path) -> u64 {
     let banner = stdout_of(Command::new(program).arg("--version"));
     let version = format!("| {} |", banner.split_whitespace().nth(1).unwrap());
     let row = include_str!("../../../../docs/internals/formats.md").lines().find(|line| line.starts_with(&version));
     row.expect("the table has each version").split('|').nth(3).unwrap().trim().parse().unwrap()
-}
-
-/// Gives a restored directory a plain ensemble ID, like that of a standalone server of an earlier release.
-pub fn forget_origin(data_dir: &Path) {
-    let disk = FsDisk::open(data_dir).unwrap();
-    let record = epochs::load(&*disk).unwrap().unwrap();
-    epochs::save(&*disk, Epochs { ensemble: 7, ..record }, Default::default()).unwrap();
 }
 
 fn has_newer_formats_than(release: &Path) -> bool {
@@ -159,7 +150,7 @@ fn an_upgrade_with_replicated_members_is_rolled_back_until_it_is_finalized() {
 }
 
 #[test]
-fn a_new_ensemble_is_finalized_and_one_with_older_data_only_on_request() {
+fn an_ensemble_finalizes_itself_once_all_members_are_linked() {
     let plan = Plan { settings: &[SUPER], client_ports: true, ..Plan::default() };
     let is_pending = |ensemble: &Ensemble| json_object(&[&"status", &ensemble.hosts()])["upgradePending"] == true;
     let new = Ensemble::of(&plan);
@@ -167,13 +158,15 @@ fn a_new_ensemble_is_finalized_and_one_with_older_data_only_on_request() {
 
     let mut upgraded = Ensemble::prepare(&plan);
     Stored::of("d23616a", "ensemble").unpack(&upgraded[0]);
-    upgraded.launch_all();
-    assert!(is_pending(&upgraded));
-    let (away, hosts) = ((upgraded.leader() + 1) % 3, upgraded.hosts());
-    upgraded[away].stop();
-    assert_fails(&[&"members", &"-s", &hosts, &"finalize"], "every member must run this release");
-    upgraded[away].restart();
-    json_object(&[&"members", &"-s", &hosts, &"finalize"]);
+    upgraded[0].launch();
+    upgraded[1].launch();
+    upgraded[0].wait_until_serving();
+    upgraded[1].wait_until_serving();
+    assert!(upgraded[0].query("srvr").contains("Upgrade: not finalized"));
+    let host = upgraded[0].addr().to_string();
+    assert_fails(&[&"members", &"-s", &host, &"finalize"], "every member must run this release");
+    upgraded[2].restart();
+    wait_until("older data is finalized", || !is_pending(&upgraded));
     upgraded.iter_mut().for_each(Server::stop);
     upgraded.launch_all();
     assert!(!is_pending(&upgraded));
@@ -241,20 +234,22 @@ fn the_last_release_reads_snapshots_of_its_level_and_rejects_others_without_disc
 }
 
 #[test]
-fn an_ensemble_that_begins_with_data_takes_level_one_unless_it_is_restored() {
-    for (is_restored, level) in [(false, 1), (true, 2)] {
+fn the_last_release_opens_older_data_whose_level_this_one_has_raised() {
+    let Some(old) = old_program() else { return };
+    // Data of format levels 0 and 1.
+    for commit in ["d23616a", "76ae192b"] {
+        let stored = Stored::of(commit, "ensemble");
         let mut ensemble = Ensemble::prepare(&Plan::default());
-        Stored { archive: fixture_path("76ae192b", "backup.tar.gz"), ..Stored::of("76ae192b", "ensemble") }
-            .unpack(&ensemble[0]);
-        let data = ensemble[0].data_dir();
-        json_object(&[&"restore", &data.with_file_name("backup"), &data]);
-        if !is_restored {
-            forget_origin(&data);
-        }
+        stored.unpack(&ensemble[0]);
+        // The empty server does not lead.
+        ensemble[2].program.clone_from(&old);
         ensemble.launch_all();
-        let has_level = || json_objects(&[&"log", &"dump", &data]).iter().any(|txn| txn["level"] == level);
-        wait_until("it is finalized", has_level);
-        wait_until("its status", || ensemble[0].query("srvr").contains("Upgrade: not finalized") != is_restored);
+        let is_raised = |server: &Server| !server.query("srvr").contains("Upgrade: not finalized");
+        wait_until("the level is raised", || ensemble.iter().all(is_raised));
+        ensemble.iter_mut().for_each(Server::stop);
+        ensemble.iter_mut().for_each(|server| server.program.clone_from(&old));
+        ensemble.launch_all();
+        ensemble.addrs().into_iter().for_each(|addr| stored.check(addr));
     }
 }
 
@@ -390,19 +385,24 @@ fn nodes(client: &mut Client) -> Vec<String> {
     lines
 }
 
+/// Returns the response to `hash` without its zxid, which a finalization or an admission changes.
+fn digest(hash: &str) -> &str {
+    hash.trim_end().split_once(": ").unwrap().1
+}
+
 #[test]
 fn standalone_server_opens_data_of_a_former_release() {
     let stored = Stored::of("d23616a", "alone");
     let mut server = Server::prepare(Target::Ringkeeper, &[]);
     stored.unpack(&server);
     server.restart();
-    assert_eq!(server.query("hash").trim_end(), stored.hash);
+    assert_eq!(digest(&server.query("hash")), digest(&stored.hash));
     stored.check(server.addr());
     server.stop();
     server.restart();
     stored.check(server.addr());
     let log = json_objects(&[&"log", &"dump", &server.data_dir()]);
-    assert!(log.iter().all(|txn| txn["type"] != "finalize"), "it keeps its format level");
+    assert!(log.iter().any(|txn| txn["level"] == 2), "it raises its format level");
 }
 
 #[test]
@@ -414,8 +414,6 @@ fn ensemble_opens_data_of_former_releases() {
         stored.unpack(&ensemble[0]);
         ensemble.launch_all();
         ensemble.wait_until_equal();
-        // The zxid may differ: a finalized ensemble admits the empty server by a transaction.
-        let digest = |hash: &str| hash.trim_end().split_once(": ").unwrap().1.to_owned();
         assert_eq!(digest(&ensemble[0].query("hash")), digest(&stored.hash), "{commit}");
         ensemble.addrs().into_iter().for_each(|addr| stored.check(addr));
     }

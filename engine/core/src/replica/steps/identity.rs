@@ -5,18 +5,20 @@ use super::Replica;
 use super::proposals::NO_REQUEST;
 use crate::acl::Id;
 use crate::defect::inject_bug;
-use crate::ensemble_origin::EnsembleOrigin;
 use crate::error_code::ErrorCode;
 use crate::exchange::Outcome;
-use crate::frame::{FrameBatch, FrameBuf, FrameHeader, LEVEL_ADMISSIONS, encode};
+use crate::frame::{FrameBatch, FrameBuf, FrameHeader, LEVEL_SUBTREE_RESTORE, encode};
 use crate::ids::{SessionId, Tag};
 use crate::replica::iteration::Iteration;
 use crate::replica::state::HistorySummary;
-use crate::tree::{FORMAT_LEVEL, Tree};
+use crate::tree::Tree;
 use crate::txn::{self, TxnType, v1};
 use crate::voters::ServerSet;
 use crate::zab::FormerEnsembles;
 use std::sync::Arc;
+
+/// Format level that a leader sets without a request. The last release must read it, so that a downgrade is possible.
+const MINIMUM_LEVEL: u32 = LEVEL_SUBTREE_RESTORE;
 
 impl Replica {
     /// Returns the ensemble that this server would leave without a request: its configuration has no other voter.
@@ -52,20 +54,14 @@ impl Replica {
         self.zab.set_history_summary(summary.admissions, summary.has_members);
     }
 
-    /// Finalizes a new ensemble or standalone server, which has no release to return to, as soon as the releases of all
-    /// its members are known. Unless it is imported or restored, data that it begins with may come from the last release,
-    /// and must stay readable for that.
-    pub(super) fn finalize_new_ensemble(&mut self, iteration: &Iteration<'_>) {
-        let is_due = self.role.leader().is_some_and(|leader| !leader.has_ended) && !self.zab.was_finalized();
-        // A standalone server that has taken over may seed an ensemble. Only the operator ends its way back to
-        // ZooKeeper.
-        let has_begun = || if self.config.is_standalone { self.zab.began_empty() } else { self.zab.has_bootstrapped() };
-        let is_imported = EnsembleOrigin::Import.is_of(self.ensemble_id());
-        let is_new = is_due && (is_imported || has_begun()) && !self.derives_passwords(&iteration.tree);
-        if is_new && self.can_propose() {
-            let has_no_past = is_imported || self.zab.leads_without_earlier_history();
-            let highest = if has_no_past { FORMAT_LEVEL } else { LEVEL_ADMISSIONS };
-            self.raise_level(iteration, highest.min(self.common_level()));
+    /// Raises the format level to one that every supported release reads, as soon as all members are linked. After a
+    /// takeover only the operator does that, because it ends the sessions' way back to ZooKeeper.
+    pub(super) fn raise_to_minimum_level(&mut self, iteration: &Iteration<'_>) {
+        let is_due = self.zab.format_level() < MINIMUM_LEVEL
+            && self.role.leader().is_some_and(|leader| !leader.has_ended)
+            && !self.derives_passwords(&iteration.tree);
+        if is_due && iteration.can_write && self.can_propose() && self.common_level() >= MINIMUM_LEVEL {
+            self.raise_level(iteration, MINIMUM_LEVEL);
         }
     }
 

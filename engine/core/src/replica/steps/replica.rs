@@ -222,7 +222,7 @@ impl Replica {
     ///
     /// A pending replacement of the tree blocks other proposals, so it is tried wherever it can have become ready.
     fn prepare_transactions(&mut self, iteration: &mut Iteration<'_>) {
-        self.finalize_new_ensemble(iteration);
+        self.raise_to_minimum_level(iteration);
         self.admit_new_disks(iteration);
         // The last proposal that a replacement waits for may just have been applied.
         self.replace_tree_if_ready(iteration);

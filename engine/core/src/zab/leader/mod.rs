@@ -123,19 +123,6 @@ impl Leading {
         self.broadcast().map(Broadcast::epoch)
     }
 
-    /// Returns true if this leader's epoch is the first of a new ensemble.
-    pub(super) fn has_bootstrapped(&self) -> bool {
-        matches!(self.electorate, Electorate::Seeded(_)) || self.began_empty()
-    }
-
-    pub(super) fn began_empty(&self) -> bool {
-        self.electorate == Electorate::Bootstrap && self.has_no_earlier_history()
-    }
-
-    pub(super) fn has_no_earlier_history(&self) -> bool {
-        self.start == Zxid::ZERO
-    }
-
     /// Returns what this leader's messages to its learners carry, once it has an epoch.
     pub(super) fn leader_epoch(&self, shared: &Shared) -> Option<LeaderEpoch> {
         let committed = if self.is_established() { shared.storage.committed() } else { Zxid::ZERO };

@@ -53,10 +53,9 @@ pub(in crate::admin) fn handle(name: &str, call: Call<'_>, upload: &mut Upload<'
     let (mut session, zxid) = call.open_synced_session().map_err(explain)?;
     let reader = context.executors.reader("subtree restore", READ_TIMEOUT);
     if reader.read(|_, tree, _| tree.admissions().level()).ok_or(StatusError::Unresponsive)? < LEVEL_SUBTREE_RESTORE {
-        let reason = "restoring a subtree needs format level 2: run `ringkeeper members finalize` as the super \
-                      user, when all servers have release 0.4.0 or later. That rules out a downgrade to an earlier \
-                      release. After a takeover, `takeover back` then needs --expire-sessions: ZooKeeper would expire \
-                      the sessions that are opened after `finalize`";
+        let reason = "restoring a subtree needs format level 2, which the leader sets once all members are connected. \
+                      After a takeover, run `ringkeeper members finalize` as the super user. `takeover back` then \
+                      needs --expire-sessions: ZooKeeper would expire the sessions that are opened after `finalize`";
         return Err(Rejection::new(Status::CONFLICT, reason));
     }
     if call.request.method != Method::POST {
