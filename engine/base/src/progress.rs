@@ -21,7 +21,7 @@ pub enum Stage {
 pub struct Progress {
     pub stage: Stage,
     pub done: u64,
-    /// `None` for a snapshot from a server of version 0.2.0 or earlier, which does not send its size.
+    /// `None` for a snapshot whose sender has not announced its size.
     pub total: Option<u64>,
     pub elapsed: Duration,
 }

@@ -148,7 +148,7 @@ fn a_znode_that_appears_after_the_plan_is_not_overwritten() {
         server.call(own, &create("/a", &[data], 0)).unwrap();
         assert_eq!(send(&mut server, own, &batch), result);
         assert_eq!(server.tree.get("/a").unwrap().data(), Some(&[data][..]));
-        // Commands of 0.4.0 send this form.
+        // Without rules, every znode is reverted.
         assert_eq!(send(&mut server, own, &Batch { if_exists: Vec::new(), ..batch }), ErrorCode::Ok);
     }
 }

@@ -158,7 +158,7 @@ pub struct Batch {
     pub is_acl_only: bool,
     /// Parents first.
     pub znodes: Vec<Znode>,
-    /// One for each znode; empty if all are reverted, which is the only form that a leader of 0.4.0 accepts.
+    /// One for each znode; empty if all are reverted.
     pub if_exists: Vec<IfExists>,
 }
 

@@ -51,7 +51,7 @@ impl Reach {
 /// Result of a request for transactions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Fetched {
-    /// The server's ensemble. Release 0.2.0 does not report it with [`Reach::Behind`] and [`Reach::Diverged`].
+    /// The server's ensemble, if it is known.
     pub ensemble: Option<u64>,
     pub reach: Reach,
 }

@@ -11,11 +11,11 @@ use super::target::remove_stop_marker;
 use crate::cli::admin_client::{self, Address, Body};
 use crate::cli::progress::StatusLine;
 use anyhow::Context as _;
-use ringkeeper_core::ids::{WallMs, Zxid};
+use ringkeeper_core::ids::Zxid;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_offline::Directories;
 use ringkeeper_offline::backup::{BackupDir, Target};
-use ringkeeper_offline::source::{read_snapshot, write_snapshot};
+use ringkeeper_offline::source::read_snapshot;
 use serde_json::{Value, json};
 use std::fs::File;
 use std::path::Path;
@@ -29,9 +29,9 @@ pub(super) fn restore(server: &Address, arguments: &Arguments, target: Target) -
         !super::locate::is_configuration(from) && !Directories::new(from, None).has_log(),
         "a server's own files are a source only for one subtree: add --path, or pass a backup or a snapshot to --from"
     );
-    // Declared here so that the directories, which have the snapshot, outlive the upload.
-    let (scratch, unmarked);
-    let mut snapshot = if from.is_dir() {
+    // Declared here so that the directory, which has the snapshot, outlives the upload.
+    let scratch;
+    let snapshot = if from.is_dir() {
         scratch = create_scratch_dir("ringkeeper-restore")?;
         read_or_extend(server, from, target, |target| build_snapshot(from, target, scratch.path()))
             .context("nothing was changed")?
@@ -44,11 +44,8 @@ pub(super) fn restore(server: &Address, arguments: &Arguments, target: Target) -
         Snapshot { path: from.to_owned(), written_at: None }
     };
     let mut restored = read_snapshot(&snapshot.path, &mut || ())?;
-    // A server of release 0.3.0 or earlier would keep the marker, and its ensemble would stop at the next election.
-    if remove_stop_marker(&mut restored)? {
-        unmarked = create_scratch_dir("ringkeeper-restore")?;
-        snapshot.path = write_snapshot(&Directories::new(unmarked.path(), None), &mut restored, WallMs(0))?;
-    }
+    // The plan must not show the marker, which the server removes from the upload.
+    remove_stop_marker(&mut restored)?;
     save_state_and_confirm(server, restored, &snapshot, from, arguments)?;
     let response = upload(server, &snapshot)?;
     print_result([json!({"restored": from.display().to_string()}), response], arguments.json)

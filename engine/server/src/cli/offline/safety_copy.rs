@@ -28,7 +28,7 @@ const SCRATCH_PREFIX: &str = "ringkeeper-present";
 pub(super) fn save(server: &Address, from: &Path) -> anyhow::Result<PathBuf> {
     let directories = RemoteSource(server).directories();
     let response = server.get("snapshot?before_restore=true")?;
-    // Declined plans use up the rate limit, and so do backups on a server of 0.5.0. Transaction downloads have none.
+    // Declined plans use up the rate limit. Transaction downloads have none.
     if response.status == TOO_MANY_REQUESTS && from.is_dir() {
         let mut tree = backup::rebuild(&BackupDir::open(from)?, Target::Newest, &mut || ())?.tree;
         let written_at = catch_up(server, &mut tree).context("the server sends no more snapshots for now")?;

@@ -28,7 +28,6 @@ const REQUEST_BYTES: usize = 2 << 20;
 const LARGE_RESTORE_CHANGES: usize = 10_000;
 /// Growth from which the servers' memory is checked first. A smaller restore is like any other write.
 const CHECKED_GROWTH: (usize, usize) = (5_000, 1 << 20);
-const BAD_REQUEST: u16 = 400;
 const QUOTAS: &str = "/zookeeper/quota";
 const UNCHANGED: &str = "nothing was changed";
 
@@ -45,8 +44,6 @@ struct Current {
     zxid: Zxid,
     enforces_quota: bool,
     allows_ttl: bool,
-    /// False for a server of 0.4.0, which ignores the parameter `created_after`.
-    filters_by_creation: bool,
 }
 
 pub(super) fn restore(server: &Address, arguments: &Arguments, target: Target, path: &str) -> anyhow::Result<ExitCode> {
@@ -160,7 +157,7 @@ fn check_limits(plan: &Plan<'_>, current: &Current, quotas: &Subtree) -> anyhow:
     Ok(())
 }
 
-/// Has the server check that all members have memory for the restore. One of 0.5.0 ignores the parameters.
+/// Has the server check that all members have memory for the restore.
 fn check_memory(server: &Address, plan: &Plan<'_>) -> anyhow::Result<()> {
     let (znodes, bytes) = (plan.counts.recreated, plan.added_bytes());
     if znodes >= CHECKED_GROWTH.0 || bytes >= CHECKED_GROWTH.1 {
@@ -175,22 +172,17 @@ fn command(path: &str) -> String {
 
 fn fetch(server: &Address, query: &str, path: &str) -> anyhow::Result<Current> {
     let response = server.get(query)?.error_for_status()?;
-    // An older server reports an unknown command with status 200.
+    // ZooKeeper reports an unknown command with status 200.
     let [Some(enforces_quota), Some(allows_ttl)] =
         ["enforce_quota", "extended_types"].map(|name| response.header(name).map(|value| value == "true"))
     else {
-        anyhow::bail!(
-            "{} cannot restore a subtree: upgrade all servers to Ringkeeper 0.4.0 or later, and run `ringkeeper members \
-             finalize`",
-            server.authority
-        );
+        anyhow::bail!("{} cannot restore a subtree: it is not a Ringkeeper server of this release", server.authority);
     };
     // The response and its znodes are in memory together.
     let length: u64 = response.header("content-length").and_then(|text| text.parse().ok()).unwrap_or(0);
     ensure_available(length.saturating_mul(2))?;
-    let filters_by_creation = response.header("created_after").is_some();
     let (zxid, subtree) = subtree_file::decode(&response.bytes()?, path)?;
-    Ok(Current { subtree, zxid, enforces_quota, allows_ttl, filters_by_creation })
+    Ok(Current { subtree, zxid, enforces_quota, allows_ttl })
 }
 
 /// Returns those of the reverted znodes that were created after the restore point.
@@ -205,7 +197,7 @@ fn find_newer<'a>(
         return Ok(Vec::new());
     }
     // The zxids of another ensemble say nothing about this one.
-    let is_comparable = current.filters_by_creation && !source.is_newest && source.zxid <= current.zxid;
+    let is_comparable = !source.is_newest && source.zxid <= current.zxid;
     let query = format!("{}&created_after={}", command(path), source.zxid.0);
     let newer = is_comparable.then(|| fetch(server, &query, path)).transpose()?;
     let is_newer = |path: &&str| match &newer {
@@ -242,39 +234,17 @@ fn save_source(source: &SourceState, path: &str) -> Option<String> {
 fn apply(server: &Address, plan: &Plan<'_>, path: &str) -> anyhow::Result<Option<Zxid>> {
     let (mut batches, mut progress) = (plan.batches().peekable(), StatusLine::new());
     let (total, mut done, mut last_zxid) = (plan.change_count(), 0, None);
-    let mut is_leader_old = false;
     while let Some(&Batch { is_acl_only, .. }) = batches.peek() {
         progress.show(&format!("restoring: {} of {total} changes", total.min(done)));
         // The batches of a request are pipelined. An ACL must not be set unless the data before it was accepted.
-        let (mut request, mut bytes) = (Vec::new(), 0);
-        while let Some(batch) = batches.next_if(|next| bytes < REQUEST_BYTES && next.is_acl_only == is_acl_only) {
-            bytes += encode(std::slice::from_ref(&batch)).len();
+        let mut body = Vec::new();
+        while let Some(batch) = batches.next_if(|next| body.len() < REQUEST_BYTES && next.is_acl_only == is_acl_only) {
+            append_payload(&mut body, |writer| batch.write(writer));
             done += batch.znodes.len();
-            request.push(batch);
         }
-        let post = |batches: &[Batch]| {
-            admin_client::request(server, "POST", &command(path), Some(Body::bytes(encode(batches))), &mut |_| {})
-        };
-        let response = match (!is_leader_old).then(|| post(&request)).transpose()? {
-            Some(response) if response.status != BAD_REQUEST => response,
-            // A leader of 0.4.0 cannot decode the rules for existing znodes.
-            _ => {
-                request.iter_mut().for_each(|batch| batch.if_exists.clear());
-                let response = post(&request)?.error_for_status()?;
-                if !std::mem::replace(&mut is_leader_old, true) {
-                    eprintln!("note: the leader runs 0.4.0, which overwrites znodes that clients create meanwhile");
-                }
-                response
-            }
-        };
+        let response = admin_client::request(server, "POST", &command(path), Some(Body::bytes(body)), &mut |_| {})?;
         let zxid = response.error_for_status()?.json()?["last_zxid"].as_u64();
         last_zxid = Some(Zxid(zxid.context("the response has no zxid")?));
     }
     Ok(last_zxid)
-}
-
-fn encode(batches: &[Batch]) -> Vec<u8> {
-    let mut body = Vec::new();
-    batches.iter().for_each(|batch| append_payload(&mut body, |writer| batch.write(writer)));
-    body
 }

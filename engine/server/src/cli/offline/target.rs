@@ -28,12 +28,11 @@ pub(super) fn bootstrap(to: Unfinished, tree: &mut Tree, epoch: Epoch) -> anyhow
 }
 
 /// As [`stop_marker::remove`], and warns if there was one.
-pub(super) fn remove_stop_marker(tree: &mut Tree) -> anyhow::Result<bool> {
-    let was_removed = stop_marker::remove(tree)?;
-    if was_removed {
+pub(super) fn remove_stop_marker(tree: &mut Tree) -> anyhow::Result<()> {
+    if stop_marker::remove(tree)? {
         eprintln!("warning: {}", stop_marker::WARNING);
     }
-    Ok(was_removed)
+    Ok(())
 }
 
 /// Runs `fill`; the caller must have checked that the directories are empty. As root, it then gives the new files to
