@@ -39,8 +39,6 @@ pub(super) fn handle(name: &str, call: Call<'_>, upload: &mut Upload<'_>) -> Res
         status(context)
     } else if argument("probe").is_some() {
         probe(context)
-    } else if let Some(fence) = argument("undo") {
-        check_undo(fence, context)
     } else if let Some(record_id) = argument("vote") {
         handle_vote(record_id, upload, context)
     } else {
@@ -144,16 +142,6 @@ fn handle_vote(record_id: &str, upload: &mut Upload<'_>, context: &AdminContext)
     let mut status = status(context)?;
     status["granted"] = is_granted.into();
     Ok(status)
-}
-
-/// Handles `fence --undo` of release 0.1, which queries every server instead of a majority.
-fn check_undo(fence: &str, context: &AdminContext) -> Result<Value, Rejection> {
-    if !require_takeover(context)?.is_unaffected_by(fence) {
-        let reason =
-            "Ringkeeper may have taken over: run `takeover fence --undo` with the release that this server runs";
-        return Err(Rejection::new(Status::CONFLICT, reason));
-    }
-    status(context)
 }
 
 fn bad_request(reason: impl ToString) -> Rejection {

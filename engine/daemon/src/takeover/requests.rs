@@ -69,14 +69,6 @@ impl Takeover {
         self.notify(shared);
         Ok(is_granted)
     }
-
-    /// Returns true if a command of release 0.1 may remove its fence: this server is still copying, and holds no
-    /// receipt for that fence.
-    pub(crate) fn is_unaffected_by(&self, fence: &str) -> bool {
-        let is_held = u64::from_str_radix(fence, 16)
-            .is_ok_and(|fence| self.shared.lock().receipts.stored_fences().contains(&fence));
-        !is_held && !self.is_finished.load(Ordering::Relaxed)
-    }
 }
 
 fn record_for_disk(shared: &Shared, disk: u64) -> Result<&Record, RequestError> {

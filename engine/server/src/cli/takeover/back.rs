@@ -60,7 +60,6 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let mut survey = Survey::collect(addresses?)?;
     survey.wait_for_any()?;
     let decided = find_decision(&fence, &survey, force)?;
-    survey.check_release()?;
     let source =
         wait_for_server(&mut survey, decided.as_ref(), |server| server.is_serving() || server.is_rolled_back())?;
     let has_stopped =

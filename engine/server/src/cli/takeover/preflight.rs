@@ -27,7 +27,6 @@ pub(super) fn check_new_servers(survey: &Survey) -> anyhow::Result<String> {
     if let Some(server) = survey.servers.iter().find(|server| server.is_rolled_back()) {
         anyhow::bail!("{} was rolled back: empty its data directory for a new takeover", server.address.authority);
     }
-    survey.check_release()?;
     if survey.decided().is_none() {
         if let Some(server) = survey.servers.iter().find(|server| server.is_in_stage(TakeoverStage::OwnData)) {
             let address = &server.address.authority;

@@ -12,7 +12,6 @@ const RETRY_JITTER_MS: u64 = 20;
 
 const UNAUTHORIZED: u16 = 401;
 const FORBIDDEN: u16 = 403;
-const LENGTH_REQUIRED: u16 = 411;
 const SERVICE_UNAVAILABLE: u16 = 503;
 
 /// A POST request for the admin command `takeover`.
@@ -97,12 +96,9 @@ fn post(to: &Address, Request { query, body }: Request) -> Result<NewServer, Pos
         Err(error) => return Err(PostError { http_status: None, error }),
     };
     let http_status = response.status;
-    let status = match response.error_for_status().and_then(admin_client::HttpResponse::json) {
-        // Release 0.1 expects a receipt in every POST. It has accepted the credentials, so its status is fetched.
-        Err(_) if http_status == LENGTH_REQUIRED => fetch_status(to),
-        status => status,
-    };
-    status
+    response
+        .error_for_status()
+        .and_then(admin_client::HttpResponse::json)
         .map(|status| NewServer::new(to.clone(), status))
         .map_err(|error| PostError { http_status: Some(http_status), error: error.context(to.authority.clone()) })
 }

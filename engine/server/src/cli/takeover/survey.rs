@@ -110,14 +110,6 @@ impl Survey {
         self.refresh()
     }
 
-    /// Fails if a server's release does not support the decision protocol.
-    pub(super) fn check_release(&self) -> anyhow::Result<()> {
-        let Some(outdated) = self.servers.iter().find(|server| server.status["ensemble_id"].is_null()) else {
-            return Ok(());
-        };
-        anyhow::bail!("{} runs an older release: upgrade it, or use its program for this", outdated.address.authority)
-    }
-
     /// Posts to each server for which `request` returns a request.
     pub(super) fn post(&self, request: impl Fn(&NewServer) -> Option<Request>) -> RoundResponses {
         let requests = self.servers.iter().filter_map(|server| Some((server.address.clone(), request(server)?)));

@@ -33,7 +33,6 @@ pub(super) fn run(
     if force {
         survey.refresh_and_disable_grace_period()?;
     }
-    survey.check_release()?;
     let revocation = revoke(server, &mut fence, &mut survey, force)?;
     anyhow::ensure!(revocation == Revocation::Revoked, ALREADY_TAKEN_OVER);
     if force {
