@@ -89,7 +89,7 @@ impl ProbeError {
             ProbeError::NotServing(reason) if reason.is_empty() => "no leader",
             ProbeError::NotServing(reason) => reason.split(':').next().unwrap_or(reason),
             ProbeError::TooManyConnections => "too many connections",
-            ProbeError::Tls => "speaks TLS",
+            ProbeError::Tls => "requires TLS",
             ProbeError::NotAllowed => "srvr is not allowed (4lw.commands.whitelist)",
             ProbeError::Foreign => "not a ZooKeeper port",
         }

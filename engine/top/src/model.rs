@@ -11,7 +11,6 @@ use crate::hot_paths::HotPaths;
 use crate::membership::Surveyed;
 use crate::namespaces::Namespaces;
 use crate::sample::Sample;
-use ringkeeper_client::ProbeError;
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -46,8 +45,6 @@ pub struct Row {
     is_member: bool,
     /// Role, or the reason for not serving.
     pub state: String,
-    /// Text that is displayed instead of `state`.
-    label: Option<&'static str>,
     /// The latest sample; `None` if the server gave none.
     pub sample: Option<Sample>,
     /// Number of other servers that are known.
@@ -63,7 +60,7 @@ pub struct Row {
 impl Row {
     /// Returns the state for display. JSON output has `state` itself.
     pub(crate) fn state_label(&self) -> &str {
-        self.label.unwrap_or(&self.state)
+        if self.is_member { &self.state } else { "not a member" }
     }
 }
 
@@ -158,7 +155,7 @@ impl Model {
         let row = |server: &Server| {
             let row = server.row(leader_zxid, others);
             let is_outsider = all.iter().any(|polled| polled.name == server.name && polled.is_outsider(&all, &[]));
-            Row { is_member: !is_outsider, label: is_outsider.then_some("not a member").or(row.label), ..row }
+            Row { is_member: !is_outsider, ..row }
         };
         self.current_servers().map(row).collect()
     }
@@ -239,17 +236,12 @@ impl Server {
 
     fn row(&self, leader_zxid: Option<u64>, others: u64) -> Row {
         let sample = self.sample().cloned();
-        // The states are released JSON values. Where one reads badly, a label replaces it on the screen.
-        let (state, label) = match &self.last {
-            None => ("asking".to_owned(), Some("connecting")),
-            Some((_, PollResult::Unreachable(reason))) => (format!("down: {reason}"), None),
-            Some((_, PollResult::Rejected(_, reason))) => (format!("rejected: {reason}"), None),
-            Some((_, PollResult::Unavailable(reason))) => {
-                (reason.summary().to_owned(), (*reason == ProbeError::Tls).then_some("requires TLS"))
-            }
-            Some((_, PollResult::Serving(sample))) => {
-                sample.role.clone().map_or_else(|| ("serves".to_owned(), Some("serving")), |role| (role, None))
-            }
+        let state = match &self.last {
+            None => "connecting".to_owned(),
+            Some((_, PollResult::Unreachable(reason))) => format!("down: {reason}"),
+            Some((_, PollResult::Rejected(_, reason))) => format!("rejected: {reason}"),
+            Some((_, PollResult::Unavailable(reason))) => reason.summary().to_owned(),
+            Some((_, PollResult::Serving(sample))) => sample.role.clone().unwrap_or_else(|| "serving".to_owned()),
         };
         Row {
             others,
@@ -257,7 +249,6 @@ impl Server {
             serves: sample.is_some(),
             is_member: true,
             state,
-            label,
             behind: match self.role() {
                 // A standalone server is never behind, even if it was listed together with an ensemble.
                 Some("standalone") => Some(Lag::Transactions(0)),
@@ -290,6 +281,7 @@ fn lag(leader_zxid: u64, applied: u64) -> Lag {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ringkeeper_client::ProbeError;
     use ringkeeper_protocol::text::MemberIds;
 
     #[test]
@@ -404,8 +396,7 @@ mod tests {
         model.record(0, SECOND, PollResult::Unreachable("Connection refused".into()));
         model.record(1, SECOND, PollResult::Unavailable(ProbeError::NotServing(String::new())));
         let states: Vec<_> = model.rows().into_iter().map(|row| row.state).collect();
-        assert_eq!(states, ["down: Connection refused", "no leader", "asking"]);
-        assert_eq!(model.rows()[2].state_label(), "connecting");
+        assert_eq!(states, ["down: Connection refused", "no leader", "connecting"]);
         let summary = model.summary();
         assert_eq!((summary.serving, summary.servers, summary.leader), (0, 3, None));
     }

@@ -240,7 +240,7 @@ pub(crate) mod tests {
             uptime_ms: Some(3_600_000),
             clock_ms: Some(-12),
             followers: (role == "leader").then_some(Followers { learners: 1, synced: 1 }),
-            warnings: Vec::new(),
+            warnings: Vec::from_iter((role == "leader").then(|| "memory pressure".to_owned())),
             notes: Vec::new(),
         };
         let mut model =
@@ -295,7 +295,7 @@ pub(crate) mod tests {
         assert_eq!(lines[13..15], ["READS/S WRITES/S  HOTTEST PATH", "   2500      0.8  /app/config"], "{screen}");
         assert!(lines[16].contains("BUSIEST CLIENT") && lines[17] == "  50.0%        6  10.0.0.7", "{screen}");
         assert!(lines[20].split_whitespace().eq(["100", "1.0", "7", "900B", "/app"]), "{screen}");
-        assert!(lines[22].starts_with("warning: zk1.example.com:2181 is under memory pressure"), "{screen}");
+        assert!(lines[22].starts_with("warning: zk1.example.com:2181: memory pressure"), "{screen}");
         assert!(lines[23].starts_with("q quit"), "{screen}");
     }
 

@@ -58,7 +58,7 @@ pub(crate) struct PeerResponse {
     pub(super) number: u64,
     /// Number of all connected sessions.
     pub(crate) connected: usize,
-    /// Number of those that match the query; `None` from earlier releases, which cannot sort.
+    /// Number of those that match the query; `None` unless it asks for sessions.
     pub(crate) found: Option<usize>,
     /// The first ones in the order of the query or, without one, those with the lowest IDs.
     pub(crate) sessions: Vec<Connected>,

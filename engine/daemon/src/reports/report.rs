@@ -17,7 +17,6 @@ use std::time::{Duration, Instant};
 const PERIOD: Duration = Duration::from_secs(10);
 /// A longer path could make a report too long to be read.
 const MAX_PATH_BYTES: usize = 4 << 10;
-const DAY_MS: i64 = 86_400_000;
 
 /// A server's status, as it is sent to the others in JSON, so the field names cannot change.
 /// Fields that a release does not know are ignored, and missing ones have their defaults.
@@ -53,11 +52,9 @@ pub(crate) struct Report {
     pub(crate) watches: u64,
     /// Milliseconds by which the clock is ahead of most others.
     pub(crate) clock_ms: i64,
-    /// Days until the first certificate expires; negative after that.
-    pub(crate) certificate_days: Option<i64>,
     /// The expiry or rejected certificate that would keep the server from rejoining after a restart.
     pub(crate) expiry_warning: Option<String>,
-    /// Other certificates and CRLs that have expired or will soon. `None` from earlier releases.
+    /// Other certificates and CRLs that have expired or will soon.
     pub(crate) expiry_notes: Option<Vec<String>>,
     /// Says that the server acknowledges writes before their fsync.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -196,8 +193,6 @@ impl Reporter {
     ) -> Report {
         let metrics = &server.measures;
         let (expiries, wall) = (context.live.expiries(), clock::wall());
-        let certificate_days =
-            expiries.first_certificate_expiry().map(|expires_at| (expires_at.0 - wall.0).div_euclid(DAY_MS));
         let host_key = if server.clients.client_port.is_some() {
             &keys::CLIENT_PORT_ADDRESS
         } else {
@@ -223,7 +218,6 @@ impl Reporter {
             data_bytes: server.tree.data_size,
             watches: server.clients.watch_count,
             clock_ms: context.live.clock_difference_ms(),
-            certificate_days,
             expiry_warning: context.live.rejoin_warning(wall),
             expiry_notes: Some(expiries.notes(wall)),
             durability_note: ringkeeper_config::durability_note(server.storage.durability),

@@ -88,7 +88,7 @@ impl<'a> Cause<'a> {
             let (unreachable, advice) = rest.split_once("; ")?;
             Some(Cause::Election { reachable, unreachable: Some(unreachable).filter(|list| *list != "none"), advice })
         };
-        // Match only the name of the setting or command: release 0.1.0 words these messages differently.
+        // Match only the name of the setting or command, so that the wording can change.
         match text.strip_prefix(MOVED_PREFIX) {
             Some(advice) => Cause::Moved(advice),
             None if text.contains("leaderServes=no") => Cause::LeaderOnly,
@@ -107,8 +107,7 @@ impl<'a> Cause<'a> {
     /// Returns true if the server waits for all voters in order to bootstrap an ensemble. This does not prove that the
     /// ensemble is new: the server may have an empty disk and be unable to reach the others.
     pub fn is_bootstrapping(self) -> bool {
-        // The second text is that of release 0.1.0.
-        self.mentions(NEEDS_ALL_VOTERS) || self.mentions("when all its voters are there")
+        self.mentions(NEEDS_ALL_VOTERS)
     }
 
     /// Returns true if the server has a leader, but is too far behind it to serve.

@@ -3,21 +3,14 @@
 
 use thiserror::Error;
 
-/// The texts of [`Risk`] in every release, without the numbers that vary.
-const PHRASES: [&str; 11] = [
-    // Since release 0.2.0.
+/// The texts of [`Risk`], without the numbers that vary.
+const PHRASES: [&str; 6] = [
     "can lose acknowledged writes if the machine crashes",
     "disables all ACL checks, so every client has full access",
     "lets anyone who can reach the quorum port impersonate a server",
     "slows down every fsync, to emulate a slow disk",
     "has 2 voters, so it loses quorum when either of them is down",
     "voters, and tolerates no more failures than",
-    // Release 0.1.0.
-    "lets a crash of the machine lose acknowledged writes",
-    "lets every client do everything",
-    "lets whoever reaches the port for other servers pretend to be one of them",
-    "has 2 voters, so it stops when either of them is down",
-    "voters, and bears the loss of no more servers than",
 ];
 
 /// Consequence of a setting that takes effect, but is risky. Its text follows the name of the setting.
@@ -36,7 +29,7 @@ pub enum Risk {
 }
 
 impl Risk {
-    /// Returns true if a warning states a risk, in the words of any release.
+    /// Returns true if a warning states a risk.
     pub fn is_any_in(warning: &str) -> bool {
         PHRASES.iter().any(|phrase| warning.contains(phrase))
     }

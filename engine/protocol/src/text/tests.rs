@@ -54,25 +54,8 @@ fn not_serving_reasons_round_trip_with_the_texts_of_release_0_2() {
 }
 
 #[test]
-fn not_serving_reasons_of_release_0_1_and_zookeeper_are_parsed() {
-    assert_eq!(NotServing::parse("disk full: the transaction log has no room"), DiskFull);
-    for (text, expected) in [
-        ("", Cause::Other("")),
-        ("no leader: this server leads, and leaderServes=no sends its clients to the others", Cause::LeaderOnly),
-        ("no leader: a ZooKeeper ensemble goes on with this data (takeover back): stop this server", Cause::HandedBack),
-        (
-            "no leader: this server copies a ZooKeeper ensemble (takeover.from), and takes writes when it has \
-             taken over",
-            Cause::Copying,
-        ),
-    ] {
-        assert_eq!(cause(text), expected);
-    }
-    let election = |advice| format!("no leader: voters in sight: 1; not in sight: 2 3; {advice}");
-    assert!(
-        cause(&election("an ensemble is founded when all its voters are there: start the others")).is_bootstrapping()
-    );
-    assert!(!cause(&election("a majority of the voters must be there and reach each other")).is_bootstrapping());
+fn the_empty_reason_of_zookeeper_is_parsed() {
+    assert_eq!(cause(""), Cause::Other(""));
 }
 
 #[test]
@@ -124,7 +107,6 @@ fn every_risk_is_recognised_in_its_warning() {
     assert_eq!(EvenVoters(4).to_string(), "has 4 voters, and tolerates no more failures than 3 voters would");
     assert!(!Risk::is_any_in("key=value has no effect on a standalone server"));
     assert!(!Risk::is_any_in("oraclePath=x has no effect: an oracle is for two voters, and there are 3"));
-    assert!(Risk::is_any_in("skipACL=yes lets every client do everything"), "release 0.1.0");
 }
 
 #[test]

@@ -43,7 +43,7 @@ fn members_are_listed_added_replaced_and_removed() {
     wait_until("the servers have agreed on their members", || list()["version"] != json!("0"));
     let first = list();
     assert_eq!(ids(&first), [1, 2, 3], "{first}");
-    let serving = first["servers"].as_array().unwrap().iter().filter(|server| server["state"] == json!("serves"));
+    let serving = first["servers"].as_array().unwrap().iter().filter(|server| server["state"] == json!("serving"));
     assert_eq!(serving.count(), 3, "{first}");
 
     assert_fails(&[&"members", &"-s", &one, &"add", &lines[0]], "server 4 cannot join yet: ");

@@ -100,12 +100,6 @@ pub(crate) fn warning(name: &str, sample: &Sample) -> Option<String> {
     if !sample.warnings.is_empty() {
         return Some(format!("{name}: {}", sample.warnings.join("; ")));
     }
-    // Earlier releases report only the metrics, without warnings.
-    if sample.memory_usage.is_some_and(|memory_usage| memory_usage.short) {
-        return Some(format!(
-            "{name} is under memory pressure: delete znodes, or give it more memory (memory.limit.bytes)"
-        ));
-    }
     let ms = sample.clock_ms.filter(|ms| ms.abs() > MAX_CLOCK_SKEW_MS)?;
     Some(format!("synchronize the clock of {name}: it differs from most other servers by {ms} ms"))
 }

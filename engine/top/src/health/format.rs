@@ -45,19 +45,16 @@ impl Health {
         notes.chain(self.next.iter().map(|step| format!("next: {step}\n"))).collect()
     }
 
-    /// Formats the health for scripts. Keys and values are a released interface, in which `well` means healthy.
+    /// Formats the health for scripts. `well` means healthy.
     pub fn json(&self) -> Value {
         let server_json = |(name, result): &(String, PollResult)| {
             let sample = result.sample();
             let zxid = sample.and_then(|sample| sample.zxid).map(|zxid| format!("{zxid:#x}"));
-            // The JSON value of a server without a known role differs from the displayed one.
-            let has_no_role = sample.is_some_and(|sample| sample.role.is_none());
-            let state = if has_no_role { "serves".to_owned() } else { state(result) };
             let awaiting_restart = sample.filter(|sample| !sample.is_leaders_view).map(|sample| {
                 sample.notes.iter().find_map(|note| AwaitingRestart::parse(note)).map_or(Vec::new(), |names| names.0)
             });
             json!({
-                "server": name, "serves": sample.is_some(), "state": state, "zxid": zxid,
+                "server": name, "serves": sample.is_some(), "state": state(result), "zxid": zxid,
                 "rejected": result.is_rejected(), "awaitingRestart": awaiting_restart,
             })
         };

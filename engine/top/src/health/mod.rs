@@ -177,7 +177,6 @@ fn unchecked_note(checked: usize, discovery: &Discovery) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sample::MemoryUsage;
     use ringkeeper_client::ProbeError;
 
     fn serving_as(role: &str) -> PollResult {
@@ -236,10 +235,9 @@ mod tests {
     fn ensemble_health_follows_from_its_servers() {
         let down = || PollResult::Unreachable("Connection refused".to_owned());
         let full = || PollResult::Unavailable(ProbeError::NotServing("disk full: no room".to_owned()));
-        let short = Some(MemoryUsage { used: 9, limit: 10, short: true });
         let short = PollResult::Serving(Box::new(Sample {
             role: Some("leader".to_owned()),
-            memory_usage: short,
+            warnings: vec!["memory pressure".to_owned()],
             ..Sample::default()
         }));
         for (results, status, summary, next) in [

@@ -77,15 +77,13 @@ fn fetch_responses(tls: Option<&Tls>, server: (&str, SocketAddr), timeout: Durat
         return Ok(Responses { srvr, ..Responses::default() });
     }
     let mntr = send("mntr")?;
-    // Only Ringkeeper has `hotp`, and only ZooKeeper needs `envi`, for its heap size. These words and `hotc` only add
-    // details, so a failure leaves those out instead of failing the poll. Earlier releases ignore the argument.
-    let (envi, hotp) = match srvr.contains(PRODUCT) {
-        true => (String::new(), send("hotp --usage").unwrap_or_default()),
-        false => (send("envi").unwrap_or_default(), String::new()),
+    // Only Ringkeeper has `hotp` and `hotc`, and only ZooKeeper needs `envi`, for its heap size. These words only add
+    // details, so a failure leaves those out instead of failing the poll.
+    let details = |command| send(command).unwrap_or_default();
+    let (envi, hotp, hotc) = match srvr.contains(PRODUCT) {
+        true => (String::new(), details("hotp --usage"), details("hotc")),
+        false => (details("envi"), String::new(), String::new()),
     };
-    // A server counts an unknown word as a protocol error. This metric was added together with `hotc`, so only
-    // servers that have the word report it.
-    let hotc = if mntr.contains("\nzk_long_iterations\t") { send("hotc").unwrap_or_default() } else { String::new() };
     Ok(Responses { srvr, mntr, envi, hotp, hotc })
 }
 

@@ -95,7 +95,7 @@ fn add_reported(list: &mut Vec<Problem>, name: &str, Problems { warnings, notes 
     }
 }
 
-/// Returns the problems that can be derived from a report without a list of them.
+/// Returns the problems that can be derived from a report of 0.6.0, which has no list of them.
 fn of_earlier_release(report: &Report) -> Problems {
     let flags = [
         (report.disk_full, "disk full"),

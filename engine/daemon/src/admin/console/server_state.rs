@@ -20,14 +20,12 @@ pub(super) struct Server {
 
 /// Reachability of a server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
 pub(super) enum State {
     /// It is this server, or sends reports.
-    #[serde(rename = "here")]
     Reporting,
     /// There is no link to it.
-    #[serde(rename = "away")]
     Unreachable,
     /// It is linked, but has not reported for a while: it is starting, or hangs.
-    #[serde(rename = "silent")]
     Unresponsive,
 }

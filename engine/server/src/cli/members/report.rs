@@ -96,7 +96,7 @@ fn table_row(server: &Server) -> [String; 5] {
     let cell = |text: Option<&str>| text.unwrap_or("-").to_owned();
     let entry: Option<String> = server.member.as_ref().map(ToString::to_string);
     let role: Option<&str> = server.role().or(server.configured_role());
-    [server.id.to_string(), cell(role), cell(server.release()), cell(entry.as_deref()), server.display_state()]
+    [server.id.to_string(), cell(role), cell(server.release()), cell(entry.as_deref()), server.state()]
 }
 
 fn server_json(server: &Server) -> Value {

@@ -54,23 +54,15 @@ impl Server {
         self.member.as_ref().map(|member| if member.votes { "participant" } else { "observer" })
     }
 
-    /// Returns the state for the JSON output.
+    /// Describes the state of the server.
     pub(super) fn state(&self) -> String {
         match &self.poll_result {
             None => "unknown: its entry has no client port".to_owned(),
+            Some(poll_result) if self.is_leaders_view() => health::state(poll_result),
             Some(PollResult::Serving(_)) if self.member.is_none() => "follows without being a member".to_owned(),
-            Some(PollResult::Serving(_)) => "serves".to_owned(),
+            Some(PollResult::Serving(_)) => "serving".to_owned(),
             Some(poll_result) if self.member.is_none() => format!("not a member; {}", health::state(poll_result)),
             Some(poll_result) => health::state(poll_result),
-        }
-    }
-
-    /// Returns the state for the table. JSON keeps the value `serves`, on which scripts depend.
-    pub(super) fn display_state(&self) -> String {
-        match &self.poll_result {
-            Some(poll_result) if self.is_leaders_view() => health::state(poll_result),
-            Some(PollResult::Serving(_)) if self.member.is_some() => "serving".to_owned(),
-            _ => self.state(),
         }
     }
 

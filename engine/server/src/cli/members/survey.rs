@@ -82,7 +82,7 @@ impl Survey {
 
     /// Describes the state of server `id`.
     pub(super) fn state_of(&self, id: u8) -> String {
-        self.servers.iter().find(|server| server.id == id).map_or_else(|| "unknown".to_owned(), Server::display_state)
+        self.servers.iter().find(|server| server.id == id).map_or_else(|| "unknown".to_owned(), Server::state)
     }
 
     /// Returns the known client addresses of the remaining servers, separated by commas, if there are any and all

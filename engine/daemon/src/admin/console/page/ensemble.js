@@ -31,7 +31,7 @@ const NOTICEABLE_MS = 500;
 const KEPT = 360;
 
 /** @type {Record<string, string>} */
-const STATES = { away: "unreachable", silent: "not reporting", here: "no report yet" };
+const STATES = { unreachable: "unreachable", unresponsive: "not reporting", reporting: "no report yet" };
 
 /**
  * Returns the serving leader, or the standalone server. A deposed one may not know it yet.
@@ -106,7 +106,7 @@ function describeServer(server, { own, name, servers }) {
   const { id, report, state, votes, weight } = server;
   const role = report ? report.role || "not serving" : (STATES[state] ?? state);
   const isServing = Boolean(report?.role) && role !== "read-only";
-  const tone = isServing ? "good" : !report && state === "here" ? "" : "bad";
+  const tone = isServing ? "good" : !report && state === "reporting" ? "" : "bad";
   const isMember = name !== null;
   const client = clientAddressOf(server);
   return h(

@@ -3,7 +3,7 @@
 use crate::admin::console::call::AllResponses;
 use crate::admin::console::{ConsoleRequest, JsonResult};
 use crate::admin::context::StatusError;
-use crate::reports::{Connected, MAX_ENTRIES, PeerResponse, QueryKind, SessionOrder, SessionQuery};
+use crate::reports::{Connected, PeerResponse, QueryKind, SessionOrder, SessionQuery};
 use ringkeeper_core::ids::SessionId;
 use ringkeeper_core::tree::ListedSession;
 use ringkeeper_status::Needs;
@@ -35,11 +35,7 @@ pub(in crate::admin::console) fn list(call: &ConsoleRequest<'_>) -> JsonResult {
     let query = parse_query(call, sees_all);
     let AllResponses { responses, is_complete } = call.query_all_servers(QueryKind::Sessions(query.clone()))?;
     let connected: usize = responses.iter().map(|(_, response)| response.connected).sum();
-    let reported_matches: usize =
-        responses.iter().map(|(_, response)| response.found.unwrap_or(response.sessions.len())).sum();
-    // A server of an earlier release sends its lowest IDs, whatever the order.
-    let is_sorted = query.order == SessionOrder::Id && !query.descending
-        || responses.iter().all(|(_, response)| response.found.is_some() || response.sessions.len() < MAX_ENTRIES);
+    let reported_matches: usize = responses.iter().filter_map(|(_, response)| response.found).sum();
     // Each server has sent its top sessions in this order, so their union contains the overall top sessions.
     let mut reported = connected_rows(responses);
     let keep_first = |rows: &mut Vec<Row>| {
@@ -78,7 +74,7 @@ pub(in crate::admin::console) fn list(call: &ConsoleRequest<'_>) -> JsonResult {
         "total": server.clients.global_sessions + server.clients.local_sessions,
         "connected": connected,
         "found": found,
-        "isComplete": is_complete && is_sorted,
+        "isComplete": is_complete,
         "sessions": sessions.collect::<Vec<_>>(),
         "showsUsers": sees_all,
         "mayEnd": call.context.settings.console_writes && sees_all,
