@@ -141,7 +141,7 @@ fn doctor_examines_the_host_and_leaves_no_files() {
     // A slow measurement is cut short.
     assert!((1..=12).contains(&timing["writes"].as_u64().unwrap()), "{timing}");
     let (_, configured) = examine(dir.path(), &["--writes", "1", "--set", "log.driver=thread"]);
-    assert!(found(&configured, "log writes").1.contains("with thread"), "{configured:#}");
+    assert!(found(&configured, "transaction log writes").1.contains("with thread"), "{configured:#}");
     assert_eq!(found(&report, "configuration"), ("ok", "valid"));
     assert!(found(&report, "directory").1.contains("will be created"), "{report:#}");
     assert!(report["recommendation"]["settings"].as_array().unwrap().iter().any(|one| one["key"] == "log.driver"));
@@ -171,7 +171,7 @@ fn doctor_reports_errors_with_reason_and_exit_status() {
         let (status, report) = examine(dir.path(), &["--writes", "0", "--set", &format!("{key}={port}")]);
         let mut findings = report["findings"].as_array().unwrap().iter();
         let taken =
-            findings.any(|one| one["check"] == "own ports" && one["found"].as_str().unwrap().contains("in use"));
+            findings.any(|one| one["check"] == "listening ports" && one["found"].as_str().unwrap().contains("in use"));
         assert!(status == Some(4) && taken, "{report:#}");
     }
     // Memory is no disk. A machine without /dev/shm has other troubles.
@@ -192,7 +192,7 @@ fn doctor_does_not_disturb_a_running_server() {
     let server = Server::start(Target::Ringkeeper, &[]);
     let port = server.addr().port().to_string();
     let (_, report) = examine(&server.data_dir(), &["--writes", "3", "--client-port", &port]);
-    assert_eq!((found(&report, "directory").0, found(&report, "own ports").0), ("note", "ok"), "{report:#}");
+    assert_eq!((found(&report, "directory").0, found(&report, "listening ports").0), ("note", "ok"), "{report:#}");
     assert_eq!(server.mode().as_deref(), Some("standalone"));
 }
 

@@ -23,7 +23,7 @@ impl Severity {
     }
 }
 
-/// The outcome of a check. The serialized names are keys of `doctor --json`, and must stay stable.
+/// The outcome of a check. The serialized names are keys of `doctor --json`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub(super) struct CheckResult {
     pub severity: Severity,
@@ -34,7 +34,6 @@ pub(super) struct CheckResult {
     pub why: String,
     /// Steps of the fix, each a sentence or a command.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[serde(rename = "remedy")]
     pub fixes: Vec<String>,
 }
 

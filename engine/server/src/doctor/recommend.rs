@@ -36,7 +36,6 @@ pub(super) struct Advice {
     /// Reason for this choice.
     pub why: String,
     /// Effective value, if its text differs; always `None` if the configuration is invalid.
-    #[serde(rename = "in_force")]
     pub effective: Option<String>,
 }
 

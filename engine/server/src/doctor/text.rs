@@ -21,7 +21,7 @@ pub(super) fn render(report: &Report) -> String {
     for finding in &report.findings {
         if finding.area != area {
             area = finding.area;
-            let _ = writeln!(text, "\n{}", display_name(area));
+            let _ = writeln!(text, "\n{area}");
         }
         text += &format_finding(finding);
     }
@@ -37,31 +37,10 @@ fn format_header(facts: &Facts) -> String {
     format!("Host check for a server in {} ({cores} usable cores{memory})\n", dirs.join(" and "))
 }
 
-/// Returns the name of an area or a check in the text report. The names in JSON are stable, so they may differ.
-fn display_name(name: &str) -> &str {
-    match name {
-        "time of day" => "system clock",
-        "processors" => "CPU",
-        "quota" => "CPU quota",
-        "other load" => "CPU contention",
-        "frequency" => "frequency governor",
-        "room" => "capacity",
-        "huge pages" => "transparent huge pages",
-        "scheduler" => "I/O scheduler",
-        "space" => "disk space",
-        "log device" => "transaction log device",
-        "log writes" => "transaction log writes",
-        "own ports" => "listening ports",
-        "connection queue" => "listen backlog",
-        "other servers" => "peers",
-        name => name,
-    }
-}
-
 fn format_finding(finding: &Finding) -> String {
     let result = &finding.result;
     let mut text = format!("  {:<width$}", result.severity.name(), width = INDENT - 2);
-    text += wrap(&format!("{}: {}", display_name(finding.check), result.found), INDENT, INDENT).trim_start();
+    text += wrap(&format!("{}: {}", finding.check, result.found), INDENT, INDENT).trim_start();
     if !result.why.is_empty() {
         text += &wrap(&to_sentence(&result.why), INDENT, INDENT);
     }
@@ -153,13 +132,6 @@ mod tests {
         let result = CheckResult::warning("2 GiB").because("it is slow").with_fix("swapoff -a");
         let text = format_finding(&Finding { area: "memory", check: "swap", result });
         assert_eq!(text, "  warning  swap: 2 GiB\n           It is slow.\n           → swapoff -a\n");
-    }
-
-    #[test]
-    fn text_has_display_names_and_json_has_stable_names() {
-        let finding = Finding { area: "storage", check: "space", result: CheckResult::ok("1 GiB") };
-        assert_eq!(format_finding(&finding), "  ok       disk space: 1 GiB\n");
-        assert_eq!(serde_json::to_value(&finding).unwrap()["check"], "space");
     }
 
     #[test]

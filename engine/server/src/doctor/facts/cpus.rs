@@ -27,7 +27,6 @@ pub(in crate::doctor) struct Cpus {
     /// Longest time for CPU 0 to wake from an enabled idle state, microseconds.
     pub wake_up_us: Option<u64>,
     /// Number of online NUMA nodes.
-    #[serde(rename = "nodes")]
     pub numa_nodes: usize,
     /// True if the kernel moves memory between nodes by itself.
     pub numa_balancing: bool,

@@ -15,7 +15,6 @@ pub(in crate::doctor) struct Device {
     /// The active I/O scheduler.
     pub scheduler: Option<String>,
     /// Logical block size.
-    #[serde(rename = "block")]
     pub block_bytes: Option<u64>,
 }
 

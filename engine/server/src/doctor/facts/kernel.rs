@@ -26,7 +26,6 @@ pub(in crate::doctor) struct Kernel {
 #[derive(Clone, Debug, Default, Serialize)]
 pub(in crate::doctor) struct Uring {
     /// The `errno` of the failed io_uring probe; `None` if it succeeded, or has not run.
-    #[serde(rename = "refused")]
     pub errno: Option<i32>,
     /// `kernel.io_uring_disabled`: 0 allows all users, 1 only a group, 2 none.
     pub disabled: Option<u64>,

@@ -13,7 +13,6 @@ pub(in crate::doctor) struct Limits {
     /// Open files; `None` is no limit.
     pub open_files: Option<u64>,
     /// Highest possible limit on open files, `fs.nr_open`.
-    #[serde(rename = "most_open_files")]
     pub nr_open: Option<u64>,
     /// Systemd unit that starts the server, if there is one.
     pub unit: Option<Unit>,

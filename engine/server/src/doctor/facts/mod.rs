@@ -1,7 +1,7 @@
 //! Collects facts about the host. Those that the host does not expose are left empty.
 //!
 //! Each `read` function uses only files such as those in /proc and /sys, which tests replace with fixtures. Each
-//! `probe` function uses system calls. The serialized names are the keys of `doctor --json`, and must stay stable.
+//! `probe` function uses system calls. The serialized names are the keys of `doctor --json`.
 
 mod cpus;
 mod devices;
@@ -37,11 +37,9 @@ use serde::Serialize;
 #[derive(Clone, Debug, Default, Serialize)]
 pub(super) struct Facts {
     /// What the configuration requires of the host.
-    #[serde(rename = "wanted")]
     pub requirements: Requirements,
     pub certificates: Certificates,
     pub kernel: Kernel,
-    #[serde(rename = "processors")]
     pub cpus: Cpus,
     pub memory: Memory,
     /// Directories of data and log; one entry if they are the same.

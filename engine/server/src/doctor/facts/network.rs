@@ -30,10 +30,8 @@ pub(in crate::doctor) struct Listener {
     pub address: String,
     pub port: u16,
     /// The error from binding the address; `None` if that succeeded.
-    #[serde(rename = "refused")]
     pub bind_error: Option<String>,
     /// True if binding failed because the address is in use.
-    #[serde(rename = "taken")]
     pub is_in_use: bool,
 }
 

@@ -5,14 +5,12 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-/// The serialized names are keys of `doctor --json`, and must stay stable.
+/// The serialized names are keys of `doctor --json`.
 #[derive(Clone, Debug, Serialize)]
 pub(in crate::doctor) struct Requirements {
     /// Errors of the configuration, with which the server would not start.
-    #[serde(rename = "refused")]
     pub config_errors: Vec<String>,
     /// Warnings about the configuration.
-    #[serde(rename = "warned")]
     pub config_warnings: Vec<String>,
     pub data_dir: PathBuf,
     pub log_dir: PathBuf,
@@ -25,8 +23,6 @@ pub(in crate::doctor) struct Requirements {
     pub durability_note: Option<String>,
     /// Number of executors besides the replica's.
     pub client_cores: u16,
-    /// Always false; it is a released key.
-    pub has_link_executor: bool,
     /// Size of a log file, bytes.
     pub segment_bytes: u64,
     /// Limit on the recent transactions that are kept in memory, bytes; 0 for a standalone server.
@@ -34,17 +30,14 @@ pub(in crate::doctor) struct Requirements {
     /// Number of other members of the ensemble.
     pub peers: usize,
     /// Lower bound of the failure-detection timeout.
-    #[serde(rename = "silence_min_ms")]
     pub min_failure_timeout_ms: u64,
     /// Upper bound of the failure-detection timeout.
-    #[serde(rename = "silence_max_ms")]
     pub max_failure_timeout_ms: u64,
     /// Number of connections that the server must be able to accept; `None` if it is not limited.
     pub connections: Option<u32>,
     /// Length of the queue of connections that are not yet accepted.
     pub backlog: u32,
     /// Effective value of every setting; empty if the configuration is invalid. Secrets are masked.
-    #[serde(rename = "in_force")]
     pub effective: BTreeMap<String, String>,
 }
 
@@ -60,7 +53,6 @@ impl Default for Requirements {
             durable: true,
             durability_note: None,
             client_cores: 0,
-            has_link_executor: false,
             segment_bytes: 64 << 20,
             history_bytes: 0,
             peers: 0,

@@ -32,7 +32,6 @@ pub(in crate::doctor) struct Storage {
     /// Number of files that can still be created; `None` if it is unknown, or the file system has no fixed limit.
     pub free_inodes: Option<u64>,
     /// Error that this user gets when writing there.
-    #[serde(rename = "not_writable")]
     pub write_error: Option<String>,
     /// True if direct I/O works.
     pub direct: Option<bool>,

@@ -48,27 +48,33 @@ fn recorded_machines_get_the_expected_findings() {
     assert_eq!(concerns(&machine(VIRTUAL_MACHINE)), Vec::<String>::new());
     let requirements = Requirements { log_dir: "/srv/log".into(), ..Requirements::default() };
     assert_eq!(concerns(&of(&Recorded::parse(ARM), requirements)), Vec::<String>::new());
-    let pod =
-        ["note container", "note cores", "warning quota", "warning other load", "error room", "warning file system"];
+    let pod = [
+        "note container",
+        "note cores",
+        "warning CPU quota",
+        "warning CPU contention",
+        "error capacity",
+        "warning file system",
+    ];
     assert_eq!(concerns(&machine(POD)), pod);
     let metal = [
         "warning clock source",
         "note tuned profile",
-        "warning other load",
-        "note frequency",
+        "warning CPU contention",
+        "note frequency governor",
         "note idle states",
         "note NUMA",
         "note interrupts",
         "warning swap",
-        "warning huge pages",
+        "warning transparent huge pages",
         "error file system",
-        "note scheduler",
-        "warning log device",
+        "note I/O scheduler",
+        "warning transaction log device",
         "warning open files",
         "note systemd unit",
         "warning systemd unit",
         "warning systemd unit",
-        "note connection queue",
+        "note listen backlog",
     ];
     assert_eq!(concerns(&machine(METAL)), metal);
 }
@@ -155,7 +161,7 @@ fn memory_check_accounts_for_the_history() {
         let mut facts = machine(VIRTUAL_MACHINE);
         facts.memory.limit = Some(limit);
         (facts.requirements.client_cores, facts.requirements.history_bytes) = (client_cores, history_bytes);
-        says(&facts, "room")
+        says(&facts, "capacity")
     };
     assert_eq!(with(128 << 20, 0, 0).0, Error);
     assert_eq!(with(140 << 20, 0, 0).0, Warning);
@@ -211,7 +217,7 @@ fn free_space_is_checked_for_the_log_and_for_snapshots() {
         let storage = &mut facts.storage[0];
         (storage.free, storage.size) = (Some(free), Some(size));
         (storage.snapshot, storage.free_inodes) = (snapshot, Some(inodes));
-        says(&facts, "space").0
+        says(&facts, "disk space").0
     };
     let gib = 1 << 30;
     assert_eq!(with(gib / 4, gib, None, 1 << 20), Error, "eight segments do not fit");
@@ -231,7 +237,7 @@ fn log_write_latency_and_stalls_are_checked() {
         let mut facts = machine(VIRTUAL_MACHINE);
         facts.requirements.peers = peers;
         facts.log = vec![timed("uring-dsync", p50, p99, max)];
-        says(&facts, "log writes")
+        says(&facts, "transaction log writes")
     };
     let (severity, text) = with(210.0, 900.0, 3_000.0, 2);
     assert!(severity == Ok && text.contains("p50 210 µs with uring-dsync, p99 900 µs"), "{text}");
@@ -249,10 +255,10 @@ fn unusable_driver_and_hung_disk_are_errors() {
     let mut facts = machine(VIRTUAL_MACHINE);
     let unavailable = Some("no direct I/O".to_owned());
     facts.log = vec![Timing { unavailable, latency_us: None, ..timed("uring-dsync", 1.0, 1.0, 1.0) }];
-    let (severity, text) = says(&facts, "log writes");
+    let (severity, text) = says(&facts, "transaction log writes");
     assert!(severity == Error && text.contains("uring-dsync cannot be used: no direct I/O"), "{text}");
     (facts.log, facts.log_failure) = (Vec::new(), Some("the disk hangs".into()));
-    assert_eq!(says(&facts, "log writes").0, Error);
+    assert_eq!(says(&facts, "transaction log writes").0, Error);
 }
 
 #[test]
@@ -263,7 +269,7 @@ fn advice_to_reserve_ports_keeps_the_reserved_ones() {
     facts.network.listening = [2888, 2181, 2888, 80].map(listener).to_vec();
     facts.network.ephemeral = Some((1024, 60999));
     facts.network.reserved = (30000..=32767).collect();
-    let (_, text) = says(&facts, "own ports");
+    let (_, text) = says(&facts, "listening ports");
     assert_eq!(text.matches("ip_local_reserved_ports=2181,2888,30000-32767\n").count(), 3, "{text}");
 }
 
@@ -289,18 +295,18 @@ fn listening_ports_are_checked_for_conflicts() {
     };
     let mut facts = machine(VIRTUAL_MACHINE);
     facts.network.listening = vec![own(None, false)];
-    assert_eq!(says(&facts, "own ports").0, Ok);
+    assert_eq!(says(&facts, "listening ports").0, Ok);
     facts.network.ephemeral = Some((1024, 60999));
-    assert_eq!(says(&facts, "own ports").0, Note);
+    assert_eq!(says(&facts, "listening ports").0, Note);
     facts.network.reserved = vec![2181];
-    assert_eq!(says(&facts, "own ports").0, Ok);
+    assert_eq!(says(&facts, "listening ports").0, Ok);
     facts.network.listening = vec![own(Some("in use"), true)];
-    let (severity, text) = says(&facts, "own ports");
+    let (severity, text) = says(&facts, "listening ports");
     assert!(severity == Error && text.contains("ss -ltnp 'sport = :2181'"), "{text}");
     facts.storage[0].in_use_by = Some(7);
-    assert_eq!(says(&facts, "own ports").0, Ok, "by the server itself");
+    assert_eq!(says(&facts, "listening ports").0, Ok, "by the server itself");
     facts.network.listening = vec![own(Some("not available"), false)];
-    assert_eq!(says(&facts, "own ports").0, Error);
+    assert_eq!(says(&facts, "listening ports").0, Error);
 }
 
 #[test]
@@ -308,7 +314,7 @@ fn peers_are_checked_for_reachability_and_latency() {
     let with = |outcome: Reachability, round_trip_us: Option<f64>, resolve_us: f64| {
         let mut facts = machine(VIRTUAL_MACHINE);
         facts.network.peers = vec![Peer { id: 2, address: "b:2888".into(), resolve_us, outcome, round_trip_us }];
-        says(&facts, "other servers")
+        says(&facts, "peers")
     };
     assert_eq!(with(Reachability::Open, Some(200.0), 50.0).0, Ok);
     assert_eq!(with(Reachability::Refused, Some(200.0), 50.0).0, Ok, "it is not started yet");
@@ -377,7 +383,7 @@ fn cpu_quota_and_interrupt_balance_are_checked() {
     let mut facts = machine(VIRTUAL_MACHINE);
     let mut quota = |quota, throttled| {
         (facts.cpus.quota, facts.cpus.throttled) = (Some(quota), throttled);
-        says(&facts, "quota").0
+        says(&facts, "CPU quota").0
     };
     assert_eq!([quota(1.0, None), quota(0.9, None), quota(4.0, Some(0)), quota(4.0, Some(1))], {
         [Note, Warning, Note, Warning]
