@@ -425,7 +425,7 @@ struct Which {
     #[arg(long)]
     clients: Option<usize>,
     /// Time at which faults stop, in milliseconds
-    #[arg(long, alias = "calm")]
+    #[arg(long)]
     faults_end: Option<u64>,
     /// Number of client executors, instead of the number that the seed chooses
     #[arg(long)]

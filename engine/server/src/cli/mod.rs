@@ -25,6 +25,7 @@ mod takeover;
 mod top;
 mod zookeeper_limits;
 
+use clap::builder::{PathBufValueParser, TypedValueParser};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{ArgMatches, Command, CommandFactory as _, FromArgMatches as _, Parser};
 use config_loading::{ConfigFile, configure_kerberos};
@@ -37,7 +38,7 @@ use ringkeeper_status::version;
 use setting_flags::with_common_settings;
 use std::ffi::OsString;
 use std::io::{self, Write};
-use std::path::Path;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 /// A ZooKeeper-compatible coordination server. Existing clients work unchanged.
@@ -122,11 +123,12 @@ fn command() -> Command {
     reflow_help(Invocation::command())
 }
 
-/// Warns that the destination `-` is an ordinary name. It stays valid, because released scripts may read that file.
-fn warn_if_dash(destination: &Path) {
-    if destination.as_os_str() == "-" {
-        eprintln!("warning: this command cannot write to standard output, so the destination - means ./-");
-    }
+/// Parses the path of a destination. `-` is rejected, because the user probably means standard output.
+fn destination_parser() -> impl TypedValueParser<Value = PathBuf> {
+    PathBufValueParser::new().try_map(|path| match path.as_os_str() == "-" {
+        true => Err("this command cannot write to standard output; for a file of this name, write ./-"),
+        false => Ok(path),
+    })
 }
 
 /// Prints to standard output. A reader that closes the pipe, as `| head` does, is not a failure.

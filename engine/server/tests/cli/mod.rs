@@ -268,12 +268,13 @@ fn common_mistakes_in_addresses_and_credentials_are_named() {
     let output = shell(&address.to_string(), &[], &format!("connect user:hunter2@{address}\n"));
     assert!(output.err.contains("no user or password") && !output.err.contains("hunter2"), "{output:?}");
     check(cli(address, &["--auth", "digest:super:admin\n", "ls", "/"]), 0, "--auth ends with a line break");
-    let backup = |auth: &str| {
-        let mut backup = command(&[&"backup", &"--server", &server.admin().to_string(), &"--to", &"-"]);
+    let backup = |auth: &str, to: &str| {
+        let mut backup = command(&[&"backup", &"--server", &server.admin().to_string(), &"--to", &to]);
         run(backup.current_dir(server.dir()).env("RINGKEEPER_AUTH", auth))
     };
-    check(backup("digest:super:admin\n"), 1, "RINGKEEPER_AUTH contains a line break");
-    check(backup("digest:super:admin"), 0, "cannot write to standard output");
+    check(backup("digest:super:admin\n", "./-"), 1, "RINGKEEPER_AUTH contains a line break");
+    check(backup("digest:super:admin", "-"), 2, "cannot write to standard output");
+    check(backup("digest:super:admin", "./-"), 0, "");
     assert!(server.dir().join("-").is_file());
     let mut wrong_port = command(&[&"backup", &"--server", &address.to_string(), &"--to", &"backup"]);
     check(run(wrong_port.current_dir(server.dir())), 1, "the admin server's port");

@@ -100,7 +100,7 @@ pub struct Bounds {
     #[arg(long, default_value_t = 8 << 10)]
     pub memory: u64,
     /// Also check one in this many states for recovery after faults stop; 0 disables the check
-    #[arg(long, alias = "calm", default_value_t = 1000)]
+    #[arg(long, default_value_t = 1000)]
     pub recover_every: u64,
 }
 
@@ -158,7 +158,7 @@ pub struct Exhaustive {
     #[command(flatten)]
     bounds: Bounds,
     /// Instead, inject known bugs one by one and check that a rule detects each; with --only, the bugs of one rule
-    #[arg(long, alias = "planted")]
+    #[arg(long)]
     injected: bool,
 }
 

@@ -8,8 +8,8 @@ use super::server_flags::Remote;
 use super::snapshot_file::save_snapshot;
 use super::target::{give_to_owner, non_root_owner};
 use crate::cli::admin_client::Address;
+use crate::cli::destination_parser;
 use crate::cli::progress::with_progress;
-use crate::cli::warn_if_dash;
 use anyhow::Context as _;
 use clap::Args;
 use ringkeeper_config::units;
@@ -59,6 +59,7 @@ pub(in crate::cli) struct Arguments {
     data_dir: Option<PathBuf>,
     /// Backup directory to create or add to
     #[arg(value_name = "BACKUP_DIR", required_unless_present = "server", conflicts_with = "server")]
+    #[arg(value_parser = destination_parser())]
     backup: Option<PathBuf>,
     #[arg(long, value_name = "DIR", conflicts_with = "server", help = LOG_DIR_HELP)]
     log_dir: Option<PathBuf>,
@@ -66,9 +67,11 @@ pub(in crate::cli) struct Arguments {
     remote: Remote,
     /// Write the current state to this file; if it is a directory, to a file in it with a snapshot name
     #[arg(long, value_name = "FILE", requires = "server")]
+    #[arg(value_parser = destination_parser())]
     to: Option<PathBuf>,
     /// With `--server`: backup directory to create or add to
     #[arg(long, value_name = "BACKUP_DIR", requires = "server", conflicts_with = "to")]
+    #[arg(value_parser = destination_parser())]
     into: Option<PathBuf>,
     /// Delete the files that only states older than this need, such as 7d [default: keep all]
     #[arg(long, value_name = "AGE", value_parser = parse_age, conflicts_with = "to")]
@@ -89,7 +92,6 @@ fn parse_age(text: &str) -> Result<i64, String> {
 }
 
 pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
-    [&arguments.to, &arguments.into, &arguments.backup].into_iter().flatten().for_each(|path| warn_if_dash(path));
     let now_ms = jiff::Timestamp::now().as_millisecond();
     let keep_from = arguments.keep.map(|age_ms| WallMs(now_ms.saturating_sub(age_ms)));
     let (to, outcome, snapshot_field) = match (arguments.remote.address()?, &arguments.into) {

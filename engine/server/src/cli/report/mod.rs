@@ -9,7 +9,7 @@ mod this_machine;
 use super::admin_client::AdminCredentials;
 use super::ensemble::{Ensemble, Targets};
 use super::shared_flags::seconds_parser;
-use super::{Failure, print};
+use super::{Failure, destination_parser, print};
 use admin_server::AdminOptions;
 use anyhow::Context as _;
 use archive::write_archive;
@@ -52,7 +52,7 @@ pub(super) struct Arguments {
     #[command(flatten)]
     ensemble: Ensemble,
     /// The archive to write [default: ringkeeper-report-TIME.tar.gz]
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", value_parser = destination_parser())]
     to: Option<PathBuf>,
     /// Port of the admin servers [default: the port that each server reports, the one in zoo.cfg, or 8080]
     #[arg(long, value_name = "PORT", value_parser = value_parser!(u16).range(1..))]
@@ -89,7 +89,6 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
     }
     report.add("summary.txt", format!("ringkeeper {}\n{summary}", version::long()));
     let to = arguments.to.clone().unwrap_or_else(|| PathBuf::from(format!("{archive_name}.tar.gz")));
-    super::warn_if_dash(&to);
     write_archive(&to, &archive_name, &report.files, now).with_context(|| to.display().to_string())?;
     let _ = writeln!(summary, "\nwritten: {} ({} files)", to.display(), report.files.len());
     Ok(print(&escape_controls_in_lines(&summary)))
