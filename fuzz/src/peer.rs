@@ -194,7 +194,7 @@ fn discard_input(mut stream: &TcpStream) -> bool {
 fn greeting(options: u8, changes: &[u8]) -> Vec<u8> {
     let mut bytes = vec![0; 60];
     bytes[..6].copy_from_slice(b"RKPEER");
-    bytes[7..14].copy_from_slice(&[options & SASL, 1, 0, 9, 0, if options & OUTGOING == 0 { 3 } else { 1 }, OWN]);
+    bytes[7..14].copy_from_slice(&[options & SASL, 1, 0, 10, 0, if options & OUTGOING == 0 { 3 } else { 1 }, OWN]);
     bytes[24..24 + ENSEMBLE.len()].copy_from_slice(ENSEMBLE.as_bytes());
     bytes[56..].copy_from_slice(&crc32c::crc32c(ENSEMBLE.as_bytes()).to_le_bytes());
     bytes[6..].iter_mut().zip(changes).for_each(|(byte, change)| *byte ^= change);
