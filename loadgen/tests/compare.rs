@@ -197,7 +197,7 @@ fn settings_that_are_misspelt_or_have_no_effect_are_rejected_before_the_run() {
         (variant("settings = { forceSync = false }"), "forceSync=false is treated as yes"),
         (format!("[settings]\nmaxBatchSize = 1\n{}", variant("")), "[settings]: maxBatchSize has no effect"),
         (format!("servers = 1\n{}", variant("settings = { ensemble.silence.min.ms = 99 }")), "has no effect"),
-        (variant("settings = { runtime = 'io_uring', executor.busy.poll.us = 50 }"), "no effect with this runtime"),
+        (variant("settings = { runtime = 'glommio', executor.busy.poll.us = 50 }"), "no effect with this runtime"),
         (variant("settings = { admin.serverPort = 18080 }"), "cannot share a port"),
         (variant(&format!("{zookeeper}\nsettings = {{ log.durability = 'os' }}")), "not a setting of ZooKeeper"),
         (variant(&format!("{command}\nsettings = {{ log.durabilty = 'os' }}")), "did you mean log.durability?"),

@@ -31,9 +31,9 @@ const VARIANTS: [Settings<'static>; 8] = [
     &[("log.driver", "uring-dsync"), ("client.cores", "2")],
     &[("log.driver", "uring-fdatasync"), ("client.cores", "0")],
     &[("log.driver", "thread"), ("client.cores", "2")],
-    &[("log.driver", "auto"), ("runtime", "io_uring"), ("client.cores", "0")],
+    &[("log.driver", "auto"), ("runtime", "glommio"), ("client.cores", "0")],
     &[("runtime", "glommio"), ("client.cores", "2")],
-    &[("runtime", "ring"), ("client.cores", "0")],
+    &[("runtime", "epoll"), ("client.cores", "0")],
     &[("runtime", "epoll"), ("client.cores", "2")],
 ];
 

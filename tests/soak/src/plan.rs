@@ -164,7 +164,7 @@ impl Settings {
         Settings {
             voters,
             observers: rng.pick(&[0, 0, 0, 1, 2]).min(5 - voters),
-            runtime: rng.pick(&["auto", "auto", "auto", "ring", "epoll", "io_uring"]),
+            runtime: rng.pick(&["auto", "auto", "auto", "epoll", "epoll", "glommio"]),
             log_driver: rng.pick(&["auto", "auto", "auto", "uring-dsync", "uring-fdatasync", "thread"]),
             durability: "always",
             sync_delay_us: 0,

@@ -336,7 +336,7 @@ keys! {
         .help("Whether the machine's cores are shared with other processes, or reserved for this server. It sets the default of executor.pin. See docs/reference/threads-and-io.md#pinning-and-busy-polling.");
     CLIENT_CORES = Key::int("client.cores", Group::Executors, 0, 128, "0").unit("cores").or_derived("the cores minus 2, at most 8; 0 below 4 cores")
         .help("Number of executors (threads) that serve clients, in addition to the one that orders and logs writes. By default, that one keeps the first 8 connections. If this is set, it keeps none; with 0, it serves all clients. See docs/reference/threads-and-io.md#client-executors.");
-    RUNTIME = Key::one_of("runtime", Group::Executors, &["auto", "epoll", "glommio", "ring", "io_uring"]).or("auto")
+    RUNTIME = Key::one_of("runtime", Group::Executors, &["auto", "epoll", "glommio"]).or("auto")
         .help("What the executors' event loops run on: epoll or glommio. It does not affect how the transaction log is written. See docs/reference/threads-and-io.md#runtime.");
     EXECUTOR_PIN = Key::bool("executor.pin", Group::Executors, "false").or_derived("true with profile=dedicated")
         .help("Pins each executor to its own CPU among those that the process may use. By default, only if CPUs remain for other work. See docs/reference/threads-and-io.md#pinning-and-busy-polling.");

@@ -61,3 +61,11 @@ fn a_value_that_cannot_work_gets_its_likely_unit() {
         assert_eq!(valid(&format!("dataDir=/d\n{line}")).1.concat(), "");
     }
 }
+
+#[test]
+fn an_unknown_runtime_is_rejected_with_the_valid_ones() {
+    for name in ["ring", "io_uring"] {
+        let errors = refused(&format!("dataDir=/d\nruntime={name}"));
+        assert!(errors[0].contains("expected auto | epoll | glommio"), "{errors:?}");
+    }
+}

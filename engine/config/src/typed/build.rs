@@ -119,9 +119,7 @@ fn build_executors(settings: &mut Settings, Cores { count, are_contended }: Core
 }
 
 fn build_runtime(settings: &Settings) -> RuntimeChoice {
-    // `io_uring` is an alias of `glommio`. All other values select epoll.
-    let is_glommio = settings.is(&keys::RUNTIME, "glommio") || settings.is(&keys::RUNTIME, "io_uring");
-    if is_glommio { RuntimeChoice::Glommio } else { RuntimeChoice::Epoll }
+    if settings.is(&keys::RUNTIME, "glommio") { RuntimeChoice::Glommio } else { RuntimeChoice::Epoll }
 }
 
 fn build_clients(settings: &Settings) -> Clients {

@@ -41,9 +41,9 @@ mod tests {
     #[test]
     fn io_uring_errors_name_the_setting_and_the_fix() {
         let unavailable =
-            |cause| UringUnavailable { cause, setting: "runtime=io_uring".to_owned(), is_runtime: true }.to_string();
+            |cause| UringUnavailable { cause, setting: "runtime=glommio".to_owned(), is_runtime: true }.to_string();
         let blocked = unavailable(Unavailable::Denied(io::Error::from_raw_os_error(libc::EPERM)));
-        let words = ["runtime=io_uring", "seccomp", "kernel.io_uring_disabled", "docker run", "runtime=auto"];
+        let words = ["runtime=glommio", "seccomp", "kernel.io_uring_disabled", "docker run", "runtime=auto"];
         assert!(words.iter().all(|word| blocked.contains(word)), "{blocked}");
         assert!(unavailable(Unavailable::Memlock(64)).contains("64 KiB, but 512 KiB are needed"));
     }

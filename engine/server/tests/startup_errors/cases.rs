@@ -253,10 +253,10 @@ pub fn all() -> Vec<Case> {
         case("no such own name", Name, |fixture| fixture.serve("dataDir=DIR/data\nclientPort=0\nserver.1=nowhere.invalid:1:2\nserver.2=127.0.0.1:3:4\nserver.id=1"),
             "DIR/zoo.cfg:3: server.1=nowhere.invalid:1:2*cannot be resolved: *; correct *, or use an IP address"),
         // The machine.
-        case("little locked memory", Machine, lines!("runtime=io_uring"),
-            "DIR/zoo.cfg:3: runtime=io_uring: the locked memory limit (RLIMIT_MEMLOCK) is 64 KiB, but 512 KiB are needed. Raise the limit with ulimit -l, LimitMEMLOCK= in a systemd unit, or docker run --ulimit memlock=-1. Alternatively, set runtime=auto, which selects epoll").behind(super::little_locked_memory),
-        case("no io_uring", Machine, lines!("runtime=io_uring"),
-            "DIR/zoo.cfg:3: runtime=io_uring: the kernel denies access to io_uring (Operation not permitted*). In a container, the usual cause is the seccomp profile: allow io_uring_setup,*. Alternatively, set runtime=auto, which selects epoll").behind(super::no_io_uring),
+        case("little locked memory", Machine, lines!("runtime=glommio"),
+            "DIR/zoo.cfg:3: runtime=glommio: the locked memory limit (RLIMIT_MEMLOCK) is 64 KiB, but 512 KiB are needed. Raise the limit with ulimit -l, LimitMEMLOCK= in a systemd unit, or docker run --ulimit memlock=-1. Alternatively, set runtime=auto, which selects epoll").behind(super::little_locked_memory),
+        case("no io_uring", Machine, lines!("runtime=glommio"),
+            "DIR/zoo.cfg:3: runtime=glommio: the kernel denies access to io_uring (Operation not permitted*). In a container, the usual cause is the seccomp profile: allow io_uring_setup,*. Alternatively, set runtime=auto, which selects epoll").behind(super::no_io_uring),
         case("no io_uring for the log", Machine, lines!("log.driver=uring-dsync"),
             "DIR/zoo.cfg:3: log.driver=uring-dsync: the kernel denies access to io_uring (Operation not permitted*). *. Alternatively, set log.driver=auto, which does not require io_uring").behind(super::no_io_uring),
     ]

@@ -34,8 +34,7 @@ pub fn families(server: &ServerStatus) -> Vec<Family> {
 const MODES: [Mode; 5] = [Mode::Standalone, Mode::Leader, Mode::Follower, Mode::Observer, Mode::ReadOnly];
 
 fn state(server: &ServerStatus) -> Vec<Family> {
-    // No runtime is named "ring". Its series stays, because it is part of the released interface.
-    let runtimes = [Runtime::Glommio.name(), Runtime::Epoll.name(), "ring"];
+    let runtimes = [Runtime::Glommio.name(), Runtime::Epoll.name()];
     vec![
         Family::gauges(
             "ringkeeper_build_info",
@@ -45,7 +44,7 @@ fn state(server: &ServerStatus) -> Vec<Family> {
         ),
         Family::gauges(
             "ringkeeper_runtime",
-            "1 for the runtime that the executors use: epoll or io_uring (glommio). The series for ring is always 0.",
+            "1 for the runtime that the executors use: epoll or io_uring (glommio).",
             "runtime",
             runtimes.map(|name| (name, f64::from(server.process.runtime == name))),
         ),

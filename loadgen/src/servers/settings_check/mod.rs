@@ -77,9 +77,7 @@ fn check(variant: &Variant, servers: usize) -> Result<Checked> {
     };
     // The server does not warn of this one, because `--strict` would then reject a configuration that works.
     let setting = |key: &str| variant.settings.0.get(key).map(String::as_str);
-    if matches!(setting("runtime"), Some("glommio" | "io_uring"))
-        && setting(BUSY_POLL_KEY).is_some_and(|time| time != "0")
-    {
+    if setting("runtime") == Some("glommio") && setting(BUSY_POLL_KEY).is_some_and(|time| time != "0") {
         problems.push((
             BUSY_POLL_KEY.into(),
             Problem::NoEffect(format!("{BUSY_POLL_KEY} has no effect with this runtime")),

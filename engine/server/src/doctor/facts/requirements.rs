@@ -73,9 +73,7 @@ impl Requirements {
 
     /// Returns true if the setting `runtime` selects glommio; false if the configuration is invalid.
     pub(in crate::doctor) fn uses_glommio(&self) -> bool {
-        let runtime = self.effective.get(keys::RUNTIME.name);
-        // The setting accepts `io_uring` as an alias of `glommio`.
-        runtime.is_some_and(|name| ["glommio", "io_uring"].iter().any(|known| name.eq_ignore_ascii_case(known)))
+        self.effective.get(keys::RUNTIME.name).is_some_and(|name| name.eq_ignore_ascii_case("glommio"))
     }
 
     pub(in crate::doctor) fn from_config(config: &Config, problems: &Problems) -> Requirements {

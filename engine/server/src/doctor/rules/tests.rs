@@ -150,7 +150,7 @@ fn kernel_version_severity_depends_on_the_runtime() {
         [Note, Note, Ok, Ok]
     );
     assert_eq!(
-        ["5.7.9", "5.8.0", "5.11.0", "5.12.1"].map(|release| with(release, "io_uring")),
+        ["5.7.9", "5.8.0", "5.11.0", "5.12.1"].map(|release| with(release, "glommio")),
         [Error, Note, Note, Ok]
     );
 }
@@ -341,7 +341,7 @@ fn memlock_and_open_file_limits_are_checked() {
     let mut facts = machine(VIRTUAL_MACHINE);
     facts.limits.unit = None;
     assert_eq!(says(&facts, "locked memory").0, Ok);
-    facts.requirements = on("io_uring");
+    facts.requirements = on("glommio");
     let mut locked = |kernel, cores, bytes| {
         (facts.kernel.version, facts.requirements.client_cores) = (Some(kernel), cores);
         facts.limits.locked_memory = Some(bytes);
