@@ -68,7 +68,7 @@ ignored with a warning.
 Values in the file and in system properties are interpreted as ZooKeeper interprets them. The server warns when the
 result is probably not what you intended:
 
-- `skipACL` and `forceSync` recognize only lowercase `yes` and `no`.
+- `skipACL`, `forceSync` and `leaderServes` recognize only lowercase `yes` and `no`.
 - Most boolean settings treat any value other than `true` as false.
 - Numbers that ZooKeeper reads with `Integer.getInteger` may be hexadecimal (`0x3fffff`), and are octal if they have a
   leading `0`.

@@ -11,9 +11,6 @@ use std::path::{Path, PathBuf};
 
 /// File with the targets of `incl`, unless `include_from` names another.
 const DEFAULT_INCLUDES: &str = "/etc/metrika.xml";
-/// Elements that may be the root of a file of their own. ClickHouse does not allow that, but earlier releases of
-/// Ringkeeper did.
-const FRAGMENTS: [&str; 4] = ["keeper_server", "listen_host", "max_connections", "prometheus"];
 
 /// Returns the document that Keeper would read. Each given file is followed by those in its override directories.
 pub(super) fn read_and_merge(
@@ -62,9 +59,7 @@ fn merge_file(
     budget: &mut Budget,
 ) -> Result<(), ClickHouseConfigError> {
     let mut root = parse(path, bytes, budget)?;
-    if FRAGMENTS.contains(&root.name.as_str()) {
-        root = Element { children: vec![root], ..Element::named("clickhouse") };
-    } else if root.name == "yandex" {
+    if root.name == "yandex" {
         root.name = "clickhouse".to_owned();
     }
     let Some(document) = document else {
@@ -84,7 +79,7 @@ fn parse(path: &Path, bytes: &[u8], budget: &mut Budget) -> Result<Element, Clic
         Ok(decoded) => decoded.text,
         Err(error) => return Err(ClickHouseConfigError::Text { file, reason: error.to_string() }),
     };
-    // No YAML configuration begins with `<`, and earlier releases read XML from files of any name.
+    // XML also comes in `.conf` files and pipes. No YAML configuration begins with `<`.
     if extension(path) == "xml" || text.trim_start().starts_with('<') {
         xml::parse(&text, budget).map_err(|reason| ClickHouseConfigError::Xml { file, reason })
     } else {

@@ -50,7 +50,7 @@ pub enum ClickHouseConfigError {
     Yaml { file: String, reason: String },
     #[error("{file}: cannot be merged: {reason}")]
     Merge { file: String, reason: String },
-    #[error("{0}: no <keeper_server> element found")]
+    #[error("{0}: no <keeper_server> element found below the root element")]
     NoKeeperServer(String),
     /// Invalid values, and lost protections that were not accepted. Each is one line.
     #[error("{}", .0.join("\n"))]

@@ -5,9 +5,8 @@ use super::problem::ValueWarning;
 use super::{keys, units};
 use std::ops::RangeInclusive;
 
-/// Valid values that are so small that they were probably meant in a larger unit. The bounds are heuristics. Earlier
-/// releases accepted these values, so they cause only a warning. A range excludes 0 where that is invalid or has a
-/// special meaning.
+/// Valid values that are so small that they were probably meant in a larger unit. The bounds are heuristics, so these
+/// values cause only a warning. A range excludes 0 where that is invalid or has a special meaning.
 static SUSPICIOUS_RANGES: [(&Key, RangeInclusive<i64>); 9] = [
     // Less than 16 MiB, or 16 KiB/s.
     (&keys::MEMORY_LIMIT, 1..=(16 << 20) - 1),

@@ -53,9 +53,7 @@ pub fn interpret(given: &Setting, key: &Key) -> Option<EffectiveValue> {
             Some(EffectiveValue { value: (intended_boolean(value) != Some(false)).to_string(), warning: None })
         }
         (Kind::YesNo | Kind::OneOf(_), Some(ValueSyntax::Word(word))) if has_zookeeper_syntax => {
-            // Earlier releases accepted `leaderServes` in any letter case, so a valid value stays as it is.
-            let is_case_sensitive = matches!(key.kind, Kind::YesNo) || key.check(value).is_err();
-            if is_case_sensitive { interpret_exact_word(key, value, word) } else { None }
+            interpret_exact_word(key, value, word)
         }
         (Kind::Text, Some(_)) if has_zookeeper_syntax && value.is_empty() && key.name.ends_with("Address") => {
             let reason = "is treated as 127.0.0.1: as in Java, an empty host is the loopback address";
@@ -268,6 +266,9 @@ mod tests {
             ("forceSync", "No", "yes!"),
             ("forceSync", "false", "yes!"),
             ("forceSync", "true", "yes"),
+            ("leaderServes", "no", "no"),
+            ("leaderServes", "NO", "yes!"),
+            ("leaderServes", "YES", "yes"),
             ("enforceQuota", "TRUE", "TRUE"),
             ("enforceQuota", "yes", "false!"),
             ("enforceQuota", "no", "false"),

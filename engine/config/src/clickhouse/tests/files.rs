@@ -49,7 +49,6 @@ fn elements_are_paired_in_order_replaced_or_removed() {
     merged(&main, "<clickhouse><max_connections remove='remove'/></clickhouse>").assert_has("maxCnxns=");
     merged(&xml("", "<server_id from_env='UNSET'/>"), &overriding("<server_id>4</server_id>"))
         .assert_has("server.id=4");
-    merged(&main, "<keeper_server><tcp_port>1</tcp_port></keeper_server>").assert_has("clientPort=1");
 }
 
 #[test]
@@ -183,5 +182,7 @@ fn an_error_names_its_file() {
     );
     assert!(error("<config/>").starts_with("k.d/a.xml: cannot be merged: its root element is <config>"));
     assert!(error("<clickhouse><a remove='' replace=''/></clickhouse>").contains("both a remove and a replace"));
-    assert_eq!(yaml("tcp_port: 9000").unwrap_err(), "k.yaml: no <keeper_server> element found");
+    assert_eq!(yaml("tcp_port: 9000").unwrap_err(), "k.yaml: no <keeper_server> element found below the root element");
+    assert!(error("<keeper_server/>").ends_with("its root element is <keeper_server> instead of <clickhouse>"));
+    assert!(attempt("<keeper_server/>", &[]).unwrap_err().to_string().ends_with("below the root element"));
 }
