@@ -59,7 +59,7 @@ impl ClientTls {
         };
         let local_certificate = trusted.first().cloned();
         for store in &self.trust_stores {
-            trusted.extend(StoreReader(store).certificates(&mut warnings)?);
+            trusted.extend(StoreReader(store).certificates()?);
         }
         let trust = Trust::new(trusted, &provider).map_err(|error| {
             let local_store = self.local_server.as_ref().filter(|_| local_certificate.is_some());

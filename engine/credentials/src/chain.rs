@@ -13,7 +13,7 @@ use x509_parser::extensions::ParsedExtension;
 use x509_parser::parse_x509_certificate;
 
 impl StoreReader<'_> {
-    /// Reads the store, and returns its key with its certificate chain. Adds a warning for each unreadable part.
+    /// Reads the store, and returns its key with its certificate chain. Adds a warning if it has several keys.
     pub fn load_certified_key(
         &self,
         provider: &CryptoProvider,

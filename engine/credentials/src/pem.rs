@@ -1,10 +1,12 @@
 //! Reads PEM files, and certificates in DER.
 //!
 //! Markers count anywhere in the text, because `cat` joins files that have a byte order mark or no final line break,
-//! and templates fold lines. A block is either read or reported. No message quotes the file, or passes on an error of
-//! rustls' parser, which does.
+//! and templates fold lines. Any defect is an error with its line, so that no CA is dropped silently and a reload
+//! never applies a file that is half written. No message quotes the file, or passes on an error of rustls' parser,
+//! which does.
 
 use regex::Regex;
+use ringkeeper_config::user_file::{self, NotText};
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, PrivatePkcs8KeyDer};
@@ -13,18 +15,17 @@ use std::sync::LazyLock;
 use x509_parser::asn1_rs::{Any, FromDer};
 use x509_parser::parse_x509_certificate;
 
+const BEGIN: &str = "-----BEGIN";
 const RESTORE_HINT: &str = "copy the block again from its source, or remove it";
 const PKCS7: (&str, &str) = ("is in PKCS7 format", "convert it: openssl pkcs7 -print_certs -in FILE -out FILE.pem");
 
 /// The content of a file.
 #[derive(Default)]
 pub struct Pem {
-    text: String,
     pub(super) certificates: Vec<CertificateDer<'static>>,
     pub crls: Vec<CertificateRevocationListDer<'static>>,
     /// In the order of preference.
     pub(super) keys: Vec<Key>,
-    pub(super) defects: Vec<Defect>,
 }
 
 /// Private key in a file.
@@ -40,7 +41,7 @@ pub(super) enum Key {
 /// A part of a file that cannot be read.
 #[derive(Clone, Debug)]
 pub struct Defect {
-    /// Names the block and the cause.
+    /// Names the line and the cause.
     cause: String,
     pub hint: &'static str,
 }
@@ -50,60 +51,55 @@ impl Defect {
     pub fn reason(&self) -> String {
         format!("is not valid PEM: {}", self.cause)
     }
+}
 
-    pub(super) fn warning(&self, file: &str) -> String {
-        format!("{file} is only partly readable: {}; {}", self.cause, self.hint)
+impl From<NotText> for Defect {
+    fn from(error: NotText) -> Defect {
+        Defect { cause: error.to_string(), hint: "save each of its parts as UTF-8" }
     }
 }
 
 impl Pem {
     /// Returns `None` if there is no block, and the file does not begin with a certificate in DER.
-    pub fn read(mut bytes: &[u8]) -> Option<Pem> {
+    ///
+    /// # Errors
+    /// A part of the file cannot be read.
+    pub fn read(mut bytes: &[u8]) -> Result<Option<Pem>, Defect> {
         let mut pem = Pem::default();
         while let Some((certificate, rest)) = split_certificate(bytes) {
             pem.certificates.push(certificate);
             bytes = rest.trim_ascii_start();
         }
-        let text = to_text(bytes);
+        let text = user_file::decode(bytes);
         let markers = find_markers(&text);
         if markers.is_empty() && pem.certificates.is_empty() {
-            return None;
+            return Ok(None);
         }
-        pem.read_blocks(&text, &markers);
         // A long ASN.1 sequence, or the magic number of JKS.
         let is_binary = |part: &[u8]| {
             matches!(part, [0x30, 0x81, _, 0x30, _] | [0x30, 0x82, _, _, 0x30 | 2 | 6] | [0xFE, 0xED, 0xFE, 0xED, _])
         };
-        if bytes.windows(5).any(is_binary) || markers.is_empty() && !text.trim().is_empty() {
-            pem.defects.push(Defect {
-                cause: "a part of it is binary, or a corrupt DER certificate".to_owned(),
+        let is_only_binary = markers.is_empty() && !text.trim().is_empty();
+        if let Some(at) = bytes.windows(5).position(is_binary).or(is_only_binary.then_some(0)) {
+            let line = bytes[..at].split(|byte| *byte == b'\n').count();
+            return Err(Defect {
+                cause: format!("line {line} is binary, or a corrupt DER certificate"),
                 hint: "convert each file before joining them: openssl x509 -inform DER -in FILE -out FILE.pem \
                        (for a CRL: openssl crl)",
             });
         }
-        Some(Pem { text, ..pem })
-    }
-
-    /// Returns a warning about `file` for each defect, or else the first defect as the reason to reject it.
-    ///
-    /// Releases up to 0.3.0 read line by line and overlooked some defects, so servers depend on such files. They stay
-    /// usable if `is_usable` accepts the blocks that such a reader finds. Any other defect is an error: a reload
-    /// must not apply a file that is half written.
-    pub fn check<T: PemObject>(&self, file: &str, is_usable: impl FnOnce(&[T]) -> bool) -> Result<Vec<String>, Defect> {
-        match self.defects.first() {
-            Some(defect) if !self.read_by_lines::<T>().is_some_and(|found| is_usable(&found)) => Err(defect.clone()),
-            _ => Ok(self.defects.iter().map(|defect| defect.warning(file)).collect()),
+        // Joining files with different encodings hides markers: UTF-16 after UTF-8 has NULs, and UTF-8 after UTF-16
+        // becomes one last line of other characters.
+        user_file::check_no_nul(&text)?;
+        let is_utf16 = matches!(bytes, [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..]);
+        if is_utf16 && bytes.windows(BEGIN.len()).any(|part| part == BEGIN.as_bytes()) {
+            return Err(NotText::at(&text, text.len()).into());
         }
+        pem.read_blocks(&text, &markers)?;
+        Ok(Some(pem))
     }
 
-    fn read_by_lines<T: PemObject>(&self) -> Option<Vec<T>> {
-        let lines = self.text.lines().map(str::trim).filter(|line| !line.contains(':'));
-        let text = lines.collect::<Vec<_>>().join("\n");
-        let text = text.replace("X509 CERTIFICATE", "CERTIFICATE").replace("TRUSTED CERTIFICATE", "CERTIFICATE");
-        T::pem_slice_iter(text.as_bytes()).map(Result::ok).collect()
-    }
-
-    fn read_blocks(&mut self, text: &str, markers: &[Marker]) {
+    fn read_blocks(&mut self, text: &str, markers: &[Marker]) -> Result<(), Defect> {
         let mut markers = markers.iter().peekable();
         let (mut number, mut keys) = (0, Vec::new());
         while let Some(first) = markers.next() {
@@ -115,6 +111,9 @@ impl Pem {
                 (Position::CommentedOut, _) => continue,
                 (_, Kind::Unneeded) if end.is_some() => continue,
                 (Position::InComment, _) => ("begins within a comment", "begin it on a new line, or remove it"),
+                _ if !first.is_intact || end.is_some_and(|end| !end.is_intact) => {
+                    ("has a malformed marker", "write it in capitals, with five plain hyphens on each side")
+                }
                 _ if !first.is_begin => ("has no BEGIN marker", RESTORE_HINT),
                 (_, Kind::Pkcs7) => PKCS7,
                 // Microsoft's CA labels a chain like this.
@@ -131,14 +130,15 @@ impl Pem {
                 }
             };
             let cause = format!("block {number} ({}line {}) {cause}", first.kind.prefix(), first.line);
-            self.defects.push(Defect { cause, hint });
+            return Err(Defect { cause, hint });
         }
-        // Of several keys, all releases choose the same one.
+        // This order decides which of several keys a server uses, so changing it can stop one from starting.
         keys.sort_by_key(|(position, key)| {
             (*position != Position::LineStart, !matches!(key, Key::Encrypted(_)), matches!(key, Key::Plain(_)))
         });
         self.keys = keys.into_iter().map(|(_, key)| key).collect();
         self.keys.dedup();
+        Ok(())
     }
 
     /// Stores a certificate or a CRL, and returns a key. The error continues a sentence about the block.
@@ -216,6 +216,8 @@ impl Kind {
 /// The BEGIN or END marker of a block.
 struct Marker {
     is_begin: bool,
+    /// It has a label, and five plain hyphens on each side.
+    is_intact: bool,
     kind: Kind,
     range: Range<usize>,
     /// Counted from 1.
@@ -235,7 +237,8 @@ enum Position {
 }
 
 fn find_markers(text: &str) -> Vec<Marker> {
-    // Some editors replace hyphens with dashes, and a selection with the mouse can miss one.
+    // Some editors replace hyphens with dashes, and a selection with the mouse can miss one. Such a marker must be
+    // found too, or its block would pass for text between blocks.
     static MARKER: LazyLock<Regex> = LazyLock::new(|| {
         Regex::new(
             r"[-–—\x{FFFD}]{1,5} ?(?i-u:(BEGIN)|END)(?:[ \t\r\n]([A-Za-z0-9#. \t\r\n]{1,40})[-–—\x{FFFD}]{1,5})?",
@@ -250,7 +253,7 @@ fn find_markers(text: &str) -> Vec<Marker> {
         // The hyphens after a label may be those of the next marker.
         from = label.map_or(found.end(), |label| label.end());
         let kind = label.map_or(Kind::Unknown, |label| Kind::of(label.as_str()));
-        let is_exact = ["-----BEGIN", "-----END"].iter().any(|start| found.as_str().starts_with(start));
+        let is_exact = [BEGIN, "-----END"].iter().any(|start| found.as_str().starts_with(start));
         if !is_exact && matches!(kind, Kind::Unknown | Kind::Unneeded) {
             continue;
         }
@@ -277,7 +280,8 @@ fn find_markers(text: &str) -> Vec<Marker> {
         }
         line += text[counted..range.start].matches('\n').count();
         (counted, previous_end) = (range.start, range.end);
-        markers.push(Marker { is_begin, kind, range, line, position });
+        let is_intact = is_exact && label.is_some() && found.as_str().ends_with("-----");
+        markers.push(Marker { is_begin, is_intact, kind, range, line, position });
     }
     markers
 }
@@ -287,28 +291,20 @@ fn has_base64(text: &str) -> bool {
     text.split(|c: char| !c.is_ascii_alphanumeric() && !"+/".contains(c)).any(|word| word.len() >= 32)
 }
 
-/// Decodes the ASCII of a file whose parts may differ in their encodings: without its zero bytes, UTF-16 is ASCII too.
-fn to_text(bytes: &[u8]) -> String {
-    let marks: [&[u8]; 3] = [b"\xEF\xBB\xBF", b"\xFF\xFE", b"\xFE\xFF"];
-    let mut bytes = marks.iter().find_map(|mark| bytes.strip_prefix(*mark)).unwrap_or(bytes).to_vec();
-    bytes.retain(|byte| *byte != 0);
-    String::from_utf8_lossy(&bytes).replace('\u{a0}', " ")
-}
-
-/// Returns the DER in the body of a block. Headers, invisible characters and escaped line breaks are skipped.
+/// Returns the DER in the body of a block. Headers, white space and escaped line breaks are skipped.
 fn decode(body: &str) -> Result<Vec<u8>, &'static str> {
     let body = body.replace("\\n", "\n").replace("\\r", "\n");
     let mut base64: String = body.split(['\n', '\r']).filter(|line| !line.contains(':')).collect();
-    base64.retain(|c| c.is_ascii() && !c.is_whitespace());
+    base64.retain(|c| !c.is_whitespace());
     // rustls decodes a private key in constant time.
-    let block = format!("-----BEGIN PRIVATE KEY-----\n{}\n-----END PRIVATE KEY-----\n", base64.trim_matches('-'));
+    let block = format!("-----BEGIN PRIVATE KEY-----\n{base64}\n-----END PRIVATE KEY-----\n");
     let decoded = PrivatePkcs8KeyDer::from_pem_slice(block.as_bytes()).map_err(|_| "is not valid base64")?;
     let der = decoded.secret_pkcs8_der();
     if Any::from_der(der).is_ok() { Ok(der.to_vec()) } else { Err("is incomplete or corrupt") }
 }
 
 /// Returns true if the bytes begin with a certificate in DER.
-pub(super) fn is_certificate(bytes: &[u8]) -> bool {
+fn is_certificate(bytes: &[u8]) -> bool {
     split_certificate(bytes).is_some()
 }
 

@@ -2,11 +2,12 @@
 //! the file's name or the configuration: `keytool` has written PKCS12 under the name `.jks` since Java 9.
 
 use super::jks::{self, Jks, JksError};
-use super::pem::{Defect, Key, Pem, is_certificate, is_pkcs7, sequence_content};
+use super::pem::{Key, Pem, is_pkcs7, sequence_content};
 use p12_keystore::Pkcs12Archive;
 use pkcs8::EncryptedPrivateKeyInfoRef;
 use ringkeeper_config::secret::{printable_password_path, printable_path};
-use ringkeeper_config::{CONVERT_HINT, Password, Store, UnusablePath, user_file};
+use ringkeeper_config::user_file::{self, NotText};
+use ringkeeper_config::{CONVERT_HINT, Password, Store, UnusablePath};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use std::io;
 use std::path::Path;
@@ -50,10 +51,6 @@ impl StoreReader<'_> {
         format!("{}={}", self.0.key_source.unwrap_or("keyPath"), printable_path(path))
     }
 
-    fn defect_error(&self, defect: &Defect) -> UnusablePath {
-        self.store_error(defect.reason(), defect.hint)
-    }
-
     /// Reads the key with at least one certificate. Of several keys in a PKCS12 or JKS store, the first by alias is
     /// used. `key_path` applies only to a PEM store.
     pub(super) fn load_identity(&self, warnings: &mut Vec<String>) -> Result<Identity, UnusablePath> {
@@ -72,17 +69,10 @@ impl StoreReader<'_> {
         Ok(identity)
     }
 
-    /// Reads the trusted certificates of a trust store. It is an error if there are none. Adds a warning for each
-    /// unreadable part.
-    pub fn certificates(&self, warnings: &mut Vec<String>) -> Result<Vec<CertificateDer<'static>>, UnusablePath> {
+    /// Reads the trusted certificates of a trust store. It is an error if there are none.
+    pub fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, UnusablePath> {
         let trusted = match self.read()? {
-            Contents::Pem(pem) => {
-                let checked = pem.check(&self.0.setting, |found: &[CertificateDer<'_>]| {
-                    !found.is_empty() && found.iter().all(|der| is_certificate(der))
-                });
-                warnings.extend(checked.map_err(|defect| self.defect_error(&defect))?);
-                pem.certificates
-            }
+            Contents::Pem(pem) => pem.certificates,
             Contents::Pkcs12(archive) => {
                 // OpenSSL marks no certificate as trusted, so all are trusted in a store that has neither marks nor
                 // keys.
@@ -114,16 +104,16 @@ impl StoreReader<'_> {
                 Err(self.store_error("is in a format that only Java reads (JCEKS)", &hint))
             }
             // PKCS12 is a sequence that begins with its version, 3.
-            Some([INTEGER, 1, 3, ..]) => match self.parse_pkcs12(&bytes) {
-                Ok(archive) => Ok(Contents::Pkcs12(archive)),
-                // PEM blocks may have been appended to it.
-                Err(error) => Pem::read(&bytes).map(Contents::Pem).ok_or(error),
+            Some([INTEGER, 1, 3, ..]) => self.parse_pkcs12(&bytes).map(Contents::Pkcs12),
+            _ => match Pem::read(&bytes) {
+                Ok(Some(pem)) => Ok(Contents::Pem(pem)),
+                Ok(None) => {
+                    let unknown = ("is neither PEM nor PKCS12 nor JKS", "provide a file in one of these formats");
+                    let (problem, hint) = other_format(&bytes).unwrap_or(unknown);
+                    Err(self.store_error(problem, hint))
+                }
+                Err(defect) => Err(self.store_error(defect.reason(), defect.hint)),
             },
-            _ => Pem::read(&bytes).map(Contents::Pem).ok_or_else(|| {
-                let unknown = ("is neither PEM nor PKCS12 nor JKS", "provide a file in one of these formats");
-                let (problem, hint) = other_format(&bytes).unwrap_or(unknown);
-                self.store_error(problem, hint)
-            }),
         }
     }
 
@@ -154,12 +144,16 @@ impl StoreReader<'_> {
             Password::None => Ok(None),
             Password::Literal(password) => Ok(Some(password.expose().to_owned())),
             Password::File(path) => {
-                // Editors end the last line, and some begin the file with a byte order mark.
-                let trim = |text: String| text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).to_owned();
-                user_file::read_to_string(path).map(|text| Some(trim(text))).map_err(|error| {
+                // Editors end the last line.
+                let trim = |text: String| text.trim_end_matches(['\r', '\n']).to_owned();
+                user_file::read_value(path).map(|text| Some(trim(text))).map_err(|error| {
                     let path = printable_password_path(path);
                     let problem = format!("has its password in passwordPath={path}, which cannot be read: {error}");
-                    self.store_error(problem, "correct the path, or make the file readable by the server")
+                    let hint = match error.kind() {
+                        io::ErrorKind::InvalidData => NotText::HINT,
+                        _ => "correct the path, or make the file readable by the server",
+                    };
+                    self.store_error(problem, hint)
                 })
             }
         }
@@ -183,13 +177,8 @@ impl StoreReader<'_> {
     }
 
     fn pem_identity(&self, pem: Pem, warnings: &mut Vec<String>) -> Result<Identity, UnusablePath> {
-        let has_key = self.0.key_path.is_some() || !pem.keys.is_empty();
-        let checked = pem.check(&self.0.setting, |found: &[CertificateDer<'_>]| {
-            has_key && found.first().is_some_and(|der| is_certificate(der))
-        });
-        warnings.extend(checked.map_err(|defect| self.defect_error(&defect))?);
         let Pem { certificates, keys, .. } = pem;
-        let keys = self.0.key_path.as_deref().map_or(Ok(keys), |path| self.read_key_file(path, warnings))?;
+        let keys = self.0.key_path.as_deref().map_or(Ok(keys), |path| self.read_key_file(path))?;
         if keys.len() > 1 {
             let (setting, count) = (self.key_setting(), keys.len());
             warnings.push(format!("{setting} has {count} private keys, but only one is used; remove the others"));
@@ -214,7 +203,7 @@ impl StoreReader<'_> {
     }
 
     /// Reads the separate file with the private key.
-    fn read_key_file(&self, path: &Path, warnings: &mut Vec<String>) -> Result<Vec<Key>, UnusablePath> {
+    fn read_key_file(&self, path: &Path) -> Result<Vec<Key>, UnusablePath> {
         let key_file_error = |problem: &str, hint| {
             self.store_error(format!("has its private key in {}, which {problem}", self.named_key_path(path)), hint)
         };
@@ -223,15 +212,10 @@ impl StoreReader<'_> {
         })?;
         let no_key = ("contains no private key in PEM format", "correct its path");
         let (problem, hint) = match Pem::read(&bytes) {
-            Some(Pem { keys, defects, .. }) if !keys.is_empty() => {
-                warnings.extend(defects.iter().map(|defect| defect.warning(&self.key_setting())));
-                return Ok(keys);
-            }
-            Some(pem) => match pem.defects.first() {
-                Some(defect) => return Err(key_file_error(&defect.reason(), defect.hint)),
-                None => no_key,
-            },
-            None => other_format(&bytes).unwrap_or(no_key),
+            Ok(Some(Pem { keys, .. })) if !keys.is_empty() => return Ok(keys),
+            Ok(Some(_)) => no_key,
+            Ok(None) => other_format(&bytes).unwrap_or(no_key),
+            Err(defect) => return Err(key_file_error(&defect.reason(), defect.hint)),
         };
         Err(key_file_error(problem, hint))
     }
@@ -285,6 +269,9 @@ fn other_format(bytes: &[u8]) -> Option<(&'static str, &'static str)> {
     let is_base64 = |byte: &u8| byte.is_ascii_alphanumeric() || b"+/=\r\n".contains(byte);
     Some(match sequence_content(bytes) {
         _ if bytes.trim_ascii().is_empty() => ("is empty", "correct the path, or recreate the file"),
+        _ if bytes.windows(6).any(|part| part == b"-\0-\0-\0") => {
+            ("is in UTF-16 without a byte order mark", NotText::HINT)
+        }
         _ if is_pkcs7(bytes) => {
             ("is in PKCS7 format", "convert it: openssl pkcs7 -inform DER -print_certs -in FILE -out FILE.pem")
         }
@@ -345,7 +332,7 @@ mod tests {
         }
 
         fn trusted(&self) -> Result<Vec<String>, String> {
-            let all = StoreReader(&self.store).certificates(&mut Vec::new()).map_err(|error| error.to_string())?;
+            let all = StoreReader(&self.store).certificates().map_err(|error| error.to_string())?;
             Ok(all.iter().map(|der| certificate_info(der).unwrap().subject).collect())
         }
     }
@@ -389,6 +376,9 @@ mod tests {
             let store = Store { password: Password::File(path.clone()), ..fixture.store.clone() };
             assert!(StoreReader(&store).load_identity(&mut Vec::new()).is_ok(), "{text:?}");
         }
+        fs::write(&path, b"ch\xe4ngeit").unwrap();
+        let error = Fixture::new(JKS, Password::File(path)).owner().unwrap_err();
+        assert!(error.ends_with("line 1 is not UTF-8 text; save the file as UTF-8"), "{error}");
     }
 
     /// A certificate, and its key, in PEM.

@@ -93,8 +93,8 @@ pub fn load(tls: &Tls, now: WallMs) -> Result<Loaded, UnusablePath> {
         Acceptance::From(own().fold(server.info.not_before, |from, own| from.max(own.info.not_before)));
     let mut rejections: Vec<String> = own().filter_map(|own| own.not_yet_valid_warning(now)).collect();
     let fingerprint = own().fold(0, |hash, own| crc32c::crc32c_append(hash, &own.certified.cert[0]));
-    let revocations = tls.revocation.as_ref().map(|config| crl_file::load(config, &mut warnings)).transpose()?;
-    let trusts = Trusts::load(tls, &provider, revocations.as_ref(), &mut warnings)?;
+    let revocations = tls.revocation.as_ref().map(crl_file::load).transpose()?;
+    let trusts = Trusts::load(tls, &provider, revocations.as_ref())?;
     if let (Some(revocations), Some(config)) = (&revocations, &tls.revocation) {
         // The other servers mostly have certificates of the same CAs, so their CRLs are fetched before the first
         // connection. Issuers come first, since their keys verify the lists.
@@ -220,7 +220,7 @@ impl OwnCertificate<'_> {
         provider: &CryptoProvider,
     ) -> OwnPath {
         // A trust store that this port does not need still shows which CAs are roots. Errors in it are ignored.
-        let read_store = || StoreReader(store?).certificates(&mut Vec::new()).ok();
+        let read_store = || StoreReader(store?).certificates().ok();
         let cas = trust.map(|trust| trust.certificates().to_vec()).or_else(read_store).unwrap_or_default();
         match verifiers {
             PeerKind::Servers => OwnPath::for_servers(&self.certified.cert, &cas, provider),
@@ -259,18 +259,16 @@ impl Trusts {
         tls: &Tls,
         provider: &CryptoProvider,
         revocations: Option<&Arc<Revocations>>,
-        warnings: &mut Vec<String>,
     ) -> Result<Trusts, UnusablePath> {
-        let mut load = |store: &Store| {
-            let certificates = StoreReader(store).certificates(warnings)?;
+        let load = |store: &Store| {
+            let certificates = StoreReader(store).certificates()?;
             Trust::with_revocations(certificates, provider, revocations.cloned()).map_err(|reason| {
                 let peers = tls.peer_kind.name();
                 let hint = format!("provide the certificates of the CAs that issue certificates to {peers}");
                 UnusablePath::file(&store.setting, format!("cannot be used: {reason}"), hint)
             })
         };
-        let outgoing =
-            tls.trust_store.as_ref().filter(|_| tls.peer_kind == PeerKind::Servers).map(&mut load).transpose()?;
+        let outgoing = tls.trust_store.as_ref().filter(|_| tls.peer_kind == PeerKind::Servers).map(load).transpose()?;
         let incoming = match &outgoing {
             _ if tls.client_auth == ClientAuth::None => None,
             Some(shared) if tls.server_trust_store.is_none() => Some(Arc::clone(shared)),

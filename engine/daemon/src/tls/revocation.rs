@@ -108,11 +108,7 @@ fn download_and_store(url: &str, revocations: &Revocations) -> Result<Duration, 
     let mut response = agent().get(url).call().map_err(|error| error.to_string())?;
     let bytes =
         response.body_mut().with_config().limit(MAX_CRL_BYTES).read_to_vec().map_err(|error| error.to_string())?;
-    let mut warnings = Vec::new();
-    let lists = split_into_der(&bytes, "the download", &mut warnings).map_err(|error| error.to_string())?;
-    if let Some(warning) = warnings.first() {
-        warn!(place = url, "{warning}");
-    }
+    let lists = split_into_der(&bytes, "the download").map_err(|error| error.to_string())?;
     if lists.len() > MAX_LISTS {
         warn!(place = url, "a download contains {} CRLs: only the first {MAX_LISTS} are used", lists.len());
     }

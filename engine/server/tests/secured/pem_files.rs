@@ -53,8 +53,8 @@ fn each_part_of_a_file_is_read_or_reported() {
         (as_ca, format!("{}{ca}", other.trim()).into()),
         (as_ca, both.replace('\n', "").into()),
         (as_ca, both.replace('\n', "\\n").into()),
-        (as_ca, format!("{other}--- begin of the new CA ---\n{}", &ca[1..]).into()),
-        (as_ca, [other.as_bytes(), &utf16].concat()),
+        (as_ca, format!("{other}--- begin of the new CA ---\n{ca}").into()),
+        (as_ca, utf16.clone()),
         (as_ca, der(&ca)),
         (as_ca, [der(&other), der(&ca)].concat()),
         (as_key, key.replace('\n', " ").into()),
@@ -64,11 +64,16 @@ fn each_part_of_a_file_is_read_or_reported() {
         let output = check(flags, &content, 0, "zookeeper");
         assert!(!output.contains("warning"), "{output}");
     }
-    let reported: [(&str, Vec<u8>, i32, &str); 12] = [
-        (as_ca, format!("{ca}{}", &other[40..]).into(), 0, "has no BEGIN marker"),
-        (as_ca, format!("{ca}\u{feff}{}", &other[..99]).into(), 0, "has no END marker"),
-        (as_ca, format!("{ca}{}", other.replace("CERTIFICATE", "PKCS7")).into(), 0, "openssl pkcs7"),
-        (as_ca, [ca.as_bytes(), &der(&other)].concat(), 0, "openssl x509"),
+    let reported: [(&str, Vec<u8>, i32, &str); 17] = [
+        (as_ca, format!("{other}{}", &ca[1..]).into(), 2, "has a malformed marker"),
+        (as_ca, format!("{}{ca}", other.replace("-----", "—–")).into(), 2, "line 1) has a malformed marker"),
+        (as_ca, [other.as_bytes(), &utf16].concat(), 2, "is not UTF-8 text"),
+        (as_ca, [utf16.as_slice(), other.as_bytes()].concat(), 2, "is not UTF-8 text"),
+        (as_ca, utf16[2..].to_vec(), 2, "UTF-16 without a byte order mark"),
+        (as_ca, format!("{ca}{}", &other[40..]).into(), 2, "has no BEGIN marker"),
+        (as_ca, format!("{ca}\u{feff}{}", &other[..99]).into(), 2, "has no END marker"),
+        (as_ca, format!("{ca}{}", other.replace("CERTIFICATE", "PKCS7")).into(), 2, "openssl pkcs7"),
+        (as_ca, [ca.as_bytes(), &der(&other)].concat(), 2, "openssl x509"),
         (as_key, format!("{key}{}", files.ca.issue("second").pem).into(), 0, "has 2 private keys"),
         (as_ca, format!("{ca}{}", &other[..99]).into(), 2, "block 2 (certificate, line "),
         (as_ca, both.replacen("MII", "M!I", 1).into(), 2, "block 1 (certificate, line 1) is not valid base64"),
@@ -84,17 +89,18 @@ fn each_part_of_a_file_is_read_or_reported() {
 }
 
 #[test]
-fn server_starts_and_reloads_with_a_partly_readable_file() {
+fn a_reload_rejects_a_file_with_a_defect_and_reads_joined_files() {
     let files = TlsFiles::new();
     let (ca, new) = (files.ca.pem(), CertificateAuthority::new("new"));
-    files.write("ca.pem", &format!("{ca}{}", &ca[40..]));
     let (mut server, _) = start(&files);
-    server.wait_for("is only partly readable: block 2");
+    files.write("ca.pem", &format!("{ca}{}", &ca[40..]));
+    server.signal(libc::SIGHUP);
+    server.wait_for("is not valid PEM: block 2");
+    expect(&mut command(&[&"config", &"--check", &server.config_file()]), 78, "has no BEGIN marker");
 
-    files.write("ca.pem", &format!("{ca}\u{feff}{}{}", new.pem(), &ca[40..]));
+    files.write("ca.pem", &format!("{ca}\u{feff}{}", new.pem()));
     files.write("crl.pem", &format!("{}\u{feff}{}", files.ca.crl_for_days(-1, 90), new.crl_for_days(-9, -1)));
     server.reconfigure(&[("ssl.crl", "true"), ("ssl.crl.location", &files.path("crl.pem"))]);
-    server.wait_for("is only partly readable: block 3");
     server.wait_for("and CN=new");
     // Only the second CRL has expired.
     expect(&mut command(&[&"config", &"--check", &server.config_file()]), 0, "expired");
@@ -106,16 +112,16 @@ fn crls_in_der_can_be_joined() {
     files.write("ca.pem", &format!("{}{}", files.ca.pem(), new.pem()));
     let (server, _) = start(&files);
     let (valid, expired) = (files.ca.crl_for_days(-1, 90), new.crl_for_days(-9, -1));
-    for (parts, message) in [
-        ([der(&valid), der(&expired)], "expired"),
-        ([der(&expired), valid.clone().into()], "expired"),
-        ([der(&valid), expired.clone().into()], "expired"),
-        ([der(&valid), der(&expired)[..50].into()], "is only partly readable: CRL 2"),
-        ([der(&valid), expired[..50].into()], "has no END marker"),
-        ([valid.clone().into(), der(&expired)], "openssl crl"),
+    for (parts, status, message) in [
+        ([der(&valid), der(&expired)], 0, "expired"),
+        ([der(&expired), valid.clone().into()], 0, "expired"),
+        ([der(&valid), expired.clone().into()], 0, "expired"),
+        ([der(&valid), der(&expired)[..50].into()], 78, "cannot be used: CRL 2"),
+        ([der(&valid), expired[..50].into()], 78, "has no END marker"),
+        ([valid.clone().into(), der(&expired)], 78, "openssl crl"),
     ] {
         fs::write(files.path("crls"), parts.concat()).unwrap();
         let mut check = command(&[&"config", &"--check", &server.config_file(), &"--set", &"ssl.crl=true", &"--set"]);
-        expect(check.arg(format!("ssl.crl.location={}", files.path("crls"))), 0, message);
+        expect(check.arg(format!("ssl.crl.location={}", files.path("crls"))), status, message);
     }
 }
