@@ -1,6 +1,6 @@
 //! Reads the `server.N` entries with which a data directory last ran. The daemon writes this record.
 
-use crate::properties;
+use crate::user_file;
 use ringkeeper_core::membership::Membership;
 use std::path::Path;
 use std::{fs, io};
@@ -20,7 +20,8 @@ pub fn read(dir: &Path) -> io::Result<Option<Membership>> {
         Err(error) => return Err(io::Error::new(error.kind(), format!("cannot read {}: {error}", path.display()))),
     };
     let corrupt = || io::Error::new(io::ErrorKind::InvalidData, format!("{} is corrupt", path.display()));
-    let text = properties::decode(&bytes).map_err(|_| corrupt())?.text;
+    let text = user_file::decode(&bytes);
+    user_file::check_no_nul(&text).map_err(|_| corrupt())?;
     let entries: Vec<&str> = text.lines().filter(|line| line.starts_with("server.")).collect();
     let (membership, _) = Membership::read(&entries.join("\n")).ok_or_else(corrupt)?;
     Ok(Some(membership))

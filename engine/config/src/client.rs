@@ -113,7 +113,6 @@ fn native_properties(env: &[(String, String)]) -> JavaProperties {
 }
 
 fn read_entries(file: &Path) -> Result<Vec<properties::Entry>, String> {
-    let bytes = user_file::read(file).map_err(|error| format!("cannot be read: {error}"))?;
-    let text = properties::decode(&bytes).map_err(|error| error.to_string())?.text;
+    let text = user_file::read_to_string(file).map_err(|error| format!("cannot be read: {error}"))?;
     properties::parse(&text).map_err(|error| error.to_string())
 }

@@ -71,9 +71,12 @@ fn run_script(shell: &mut Shell, script: impl Iterator<Item = io::Result<String>
     }
     let mut status = 0;
     for (index, line) in script.enumerate() {
+        // Invalid bytes were decoded as U+FFFD, and UTF-16 without a byte order mark has NUL.
+        let line = line.and_then(|line| match line.contains(['\u{fffd}', '\0']) && !is_blank_or_comment(&line) {
+            true => Err(io::Error::other(format!("line {} is not UTF-8 text", index + 1))),
+            false => Ok(line),
+        });
         let line = match line {
-            // Editors on Windows put a byte order mark before the first word.
-            Ok(line) if index == 0 => line.trim_start_matches('\u{feff}').to_owned(),
             Ok(line) => line,
             Err(error) => {
                 let hint = Some("commands must be UTF-8 text, one per line");

@@ -5,7 +5,7 @@ use super::element::{Element, Unresolved, printable};
 use super::machine::Machine;
 use super::substitute::Substituter;
 use super::{ClickHouseConfigError, xml, yaml};
-use crate::properties;
+use crate::user_file;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -75,10 +75,11 @@ fn merge_file(
 
 fn parse(path: &Path, bytes: &[u8], budget: &mut Budget) -> Result<Element, ClickHouseConfigError> {
     let file = path.display().to_string();
-    let text = match properties::decode(bytes) {
-        Ok(decoded) => decoded.text,
-        Err(error) => return Err(ClickHouseConfigError::Text { file, reason: error.to_string() }),
-    };
+    let text = user_file::decode(bytes);
+    // The YAML parser would take NUL for the end of the file.
+    if let Err(error) = user_file::check_no_nul(&text) {
+        return Err(ClickHouseConfigError::Text { file, reason: error.with_hint() });
+    }
     // XML also comes in `.conf` files and pipes. No YAML configuration begins with `<`.
     if extension(path) == "xml" || text.trim_start().starts_with('<') {
         xml::parse(&text, budget).map_err(|reason| ClickHouseConfigError::Xml { file, reason })

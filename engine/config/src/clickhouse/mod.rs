@@ -42,7 +42,7 @@ use tracked::Node;
 pub enum ClickHouseConfigError {
     #[error("{file}: cannot be read: {reason}")]
     Unreadable { file: String, reason: String },
-    #[error("{file}: not a text file: {reason}")]
+    #[error("{file}: {reason}")]
     Text { file: String, reason: String },
     #[error("{file}: not valid XML: {reason}")]
     Xml { file: String, reason: String },

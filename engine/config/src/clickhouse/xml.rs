@@ -2,6 +2,7 @@
 
 use super::budget::Budget;
 use super::element::Element;
+use crate::user_file::{NotText, is_text};
 use roxmltree::{Document, Error, Node, ParsingOptions};
 
 /// Limit on the number of entity references times the size of their definitions. The parser limits only the nesting.
@@ -26,6 +27,11 @@ fn convert(node: Node<'_, '_>, depth: usize, budget: &mut Budget) -> Result<Elem
     element.text = node.children().filter(Node::is_text).filter_map(|child| child.text()).collect();
     element.attributes =
         node.attributes().map(|attribute| (attribute.name().to_owned(), attribute.value().to_owned())).collect();
+    let has_text_attributes = element.attributes.iter().all(|(name, value)| is_text(name) && is_text(value));
+    if !(has_text_attributes && is_text(&element.name) && is_text(&element.text)) {
+        let line = node.document().text_pos_at(node.range().start).row as usize;
+        return Err(NotText { line }.with_hint());
+    }
     // The element has no children yet; each is charged when it is converted.
     budget.charge_tree(depth, &element)?;
     for child in node.children().filter(Node::is_element) {

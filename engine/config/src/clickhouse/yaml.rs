@@ -5,6 +5,7 @@
 
 use super::budget::Budget;
 use super::element::Element;
+use crate::user_file::{NotText, is_text};
 use saphyr_parser::{Event, Parser, ScalarStyle, StrInput};
 use std::collections::HashMap;
 use std::rc::Rc;
@@ -90,6 +91,9 @@ impl<'a> Reader<'a> {
     fn next_event(&mut self) -> Result<Event<'a>, String> {
         match self.parser.next_event() {
             None => Ok(Event::StreamEnd),
+            Some(Ok((Event::Scalar(text, ..), span))) if !is_text(&text) => {
+                Err(NotText { line: span.start.line() }.with_hint())
+            }
             Some(Ok((event, _))) => Ok(event),
             Some(Err(error)) => {
                 // Drop the character that the parser quotes in its message: it may belong to a password.

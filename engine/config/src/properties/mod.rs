@@ -4,9 +4,7 @@
 //! unescaped `=`, `:` or white space. A line that ends with an odd number of backslashes continues on the next one,
 //! whose indentation is dropped. Keys and values are trimmed, as ZooKeeper does after reading them.
 
-mod encoding;
-
-pub use encoding::{Decoded, Encoding, NotText, decode};
+use crate::user_file::{NotText, is_text};
 use std::ops::Range;
 
 /// One `key=value` of a file.
@@ -21,12 +19,26 @@ pub struct Entry {
     pub range: Range<usize>,
 }
 
-/// A line that is not in the properties syntax.
+/// An entry that is not text, or not in the properties syntax.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("`\\u` must be followed by four hexadecimal digits")]
+#[error("line {line}: {reason}; {hint}")]
 pub struct SyntaxError {
     /// The line on which the entry starts, counted from 1.
     pub line: u32,
+    pub reason: &'static str,
+    pub hint: &'static str,
+}
+
+impl SyntaxError {
+    fn not_text(line: u32) -> SyntaxError {
+        // ZooKeeper reads these files as Latin-1, so only an escape means the same to both.
+        SyntaxError { line, reason: NotText::REASON, hint: "save the file as UTF-8, or use escapes such as \\u00e4" }
+    }
+
+    fn invalid_escape(line: u32) -> SyntaxError {
+        let reason = "`\\u` must be followed by four hexadecimal digits";
+        SyntaxError { line, reason, hint: "write a backslash as \\\\" }
+    }
 }
 
 /// Returns all entries of a file in their order, duplicates included.
@@ -44,6 +56,9 @@ pub fn parse(text: &str) -> Result<Vec<Entry>, SyntaxError> {
             let Some((_, next, more)) = lines.next() else { break };
             logical.push_str(trim_start(next));
             range.end = more.end;
+        }
+        if !is_text(&logical) {
+            return Err(SyntaxError::not_text(number));
         }
         if !logical.is_empty() {
             let (key, value) = split(&logical, number)?;
@@ -122,7 +137,7 @@ fn unescape(raw: &str, line: u32) -> Result<String, SyntaxError> {
                 let digits: String = chars.by_ref().take(4).collect();
                 // `from_str_radix` alone would accept a sign, or fewer digits.
                 if digits.len() != 4 || !digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-                    return Err(SyntaxError { line });
+                    return Err(SyntaxError::invalid_escape(line));
                 }
                 units.push(u16::from_str_radix(&digits, 16).expect("four hexadecimal digits fit into 16 bits"));
             }
@@ -182,8 +197,8 @@ mod tests {
     fn backslash_and_unicode_escapes_are_decoded() {
         check("a\\ b\\=c=d\\te\\u0041\\q", &[("a b=c", "d\teAq", 1)]);
         check("emoji=\\ud83d\\ude00", &[("emoji", "\u{1f600}", 1)]);
-        assert_eq!(parse("x=1\ny=\\u12g4"), Err(SyntaxError { line: 2 }));
-        assert_eq!(parse("y=\\u12"), Err(SyntaxError { line: 1 }));
+        assert_eq!(parse("x=1\ny=\\u12g4"), Err(SyntaxError::invalid_escape(2)));
+        assert_eq!(parse("y=\\u12"), Err(SyntaxError::invalid_escape(1)));
     }
 
     #[test]

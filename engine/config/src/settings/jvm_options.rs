@@ -5,7 +5,7 @@ use super::java::JavaProperties;
 use super::problem::{Problem, Problems};
 use super::shell::{Origin, Variables, Word};
 use super::{Inputs, Setting, Source, keys};
-use crate::{properties, user_file};
+use crate::user_file::{self, NotText};
 use ringkeeper_core::zookeeper_settings::{self, SettingLocation};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -117,24 +117,22 @@ fn server_flags(variables: &Variables) -> impl Iterator<Item = (&'static str, Wo
 fn apply_scripts(dir: &Path, variables: &mut Variables, problems: &mut Problems) -> Vec<PathBuf> {
     let mut applied = Vec::new();
     for path in SCRIPTS.map(|name| dir.join(name)) {
-        let text = match user_file::read(&path) {
-            Ok(bytes) => properties::decode(&bytes).map(|decoded| decoded.text).map_err(|error| error.to_string()),
-            Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::IsADirectory) => continue,
-            Err(error) if error.kind() == ErrorKind::FileTooLarge => {
-                let reason = format!("cannot be read: {error}");
-                problems.reject(Problem::at(Source::File { path, line: 1 }, "", reason, "shorten it, or remove it"));
-                continue;
-            }
-            Err(error) => Err(format!("cannot be read: {error}")),
-        };
-        match text {
+        let source = |line| Source::File { path: path.clone(), line };
+        match user_file::read_to_string(&path) {
             Ok(text) => {
-                variables.apply_script(&text);
+                if let Err(line) = variables.apply_script(&text) {
+                    problems.reject(Problem::at(source(line), "", NotText::REASON, NotText::HINT));
+                }
                 applied.push(path);
             }
-            Err(reason) => {
+            Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::IsADirectory) => {}
+            Err(error) if error.kind() == ErrorKind::FileTooLarge => {
+                let reason = format!("cannot be read: {error}");
+                problems.reject(Problem::at(source(1), "", reason, "shorten it, or remove it"));
+            }
+            Err(error) => {
                 let hint = "make it readable by the server if it contains settings, or remove it";
-                problems.warn(Problem::at(Source::File { path, line: 1 }, "", reason, hint));
+                problems.warn(Problem::at(source(1), "", format!("cannot be read: {error}"), hint));
             }
         }
     }

@@ -7,6 +7,7 @@
 //! in `${NAME:-default}` is taken literally. `&&` and `||` make only the next statement on their line conditional, and
 //! braces do not group statements. Extending the subset would change the settings of existing servers on an upgrade.
 
+use crate::user_file::is_text;
 use std::collections::BTreeMap;
 use std::iter::Peekable;
 use std::str::Chars;
@@ -23,7 +24,7 @@ pub enum Origin {
 /// A word of a value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Word {
-    /// Its text, with U+FFFD for each part that only a shell can evaluate.
+    /// Its text, with U+FFFC for each part that only a shell can evaluate.
     pub text: String,
     pub origin: Origin,
     /// True if the word is set for certain and all of its text is known.
@@ -39,7 +40,7 @@ struct TracedChar {
 }
 
 /// Placeholder for text that only a shell can evaluate.
-const UNKNOWN: char = '\u{fffd}';
+const UNKNOWN: char = '\u{fffc}';
 
 /// Variables as the environment and the scripts read so far have set them.
 #[derive(Debug, Default)]
@@ -57,14 +58,18 @@ impl Variables {
     }
 
     /// Applies the assignments of a script. The first script has index 0 in [`Origin::Script`].
-    pub fn apply_script(&mut self, script: &str) {
-        let mut reader =
-            Reader { chars: script.chars().peekable(), line: 1, script_index: self.script_count, variables: self };
+    ///
+    /// # Errors
+    /// The number of the first line that is not text, apart from its comment.
+    pub fn apply_script(&mut self, script: &str) -> Result<(), u32> {
+        let (chars, script_index) = (script.chars().peekable(), self.script_count);
+        let mut reader = Reader { chars, line: 1, non_text_line: None, script_index, variables: self };
         let mut conditions = Conditions::default();
         while let Some(statement) = reader.read_statement() {
             reader.variables.evaluate(statement, &mut conditions);
         }
-        self.script_count += 1;
+        reader.variables.script_count += 1;
+        reader.non_text_line.map_or(Ok(()), Err)
     }
 
     /// Splits a variable into words, as a shell does for a variable without quotes.
@@ -178,6 +183,7 @@ const fn is_name_char(c: char) -> bool {
 struct Reader<'a> {
     chars: Peekable<Chars<'a>>,
     line: u32,
+    non_text_line: Option<u32>,
     script_index: usize,
     variables: &'a mut Variables,
 }
@@ -185,6 +191,9 @@ struct Reader<'a> {
 impl Reader<'_> {
     fn next_char(&mut self) -> Option<char> {
         let next = self.chars.next();
+        if next.is_some_and(|c| !is_text(c.encode_utf8(&mut [0; 4]))) {
+            self.non_text_line = self.non_text_line.or(Some(self.line));
+        }
         self.line += u32::from(next == Some('\n'));
         next
     }
@@ -321,7 +330,7 @@ mod tests {
     fn flags(script: &str) -> Vec<(String, u32)> {
         let env = [("FLAGS", "-from=env"), ("HOME", "/root")].map(|(name, value)| (name.to_owned(), value.to_owned()));
         let mut variables = Variables::from_env(&env);
-        variables.apply_script(script);
+        variables.apply_script(script).unwrap();
         let line = |origin| if let Origin::Script { line, .. } = origin { line } else { 0 };
         let words = variables.words("FLAGS").into_iter();
         words.map(|word| (word.text + if word.certain { "" } else { "?" }, line(word.origin))).collect()
@@ -346,8 +355,8 @@ mod tests {
 
     #[test]
     fn values_that_need_a_shell_to_evaluate_are_marked_uncertain() {
-        check("FLAGS=\"-a=$(cat /secret) -b\"", &[("-a=\u{fffd}?", 1), ("-b", 1)]);
-        check("FLAGS=-a`date`", &[("-a\u{fffd}?", 1)]);
+        check("FLAGS=\"-a=$(cat /secret) -b\"", &[("-a=\u{fffc}?", 1), ("-b", 1)]);
+        check("FLAGS=-a`date`", &[("-a\u{fffc}?", 1)]);
         check(
             "if [ -z \"$X\" ]; then\n  FLAGS=\"$FLAGS -a\"\nfi\nFLAGS=\"$FLAGS -b\"",
             &[("-from=env", 0), ("-a?", 2), ("-b", 4)],

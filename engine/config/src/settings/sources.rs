@@ -3,8 +3,7 @@
 use super::key_type::ENV_PREFIX;
 use super::problem::{Problem, Problems};
 use super::{Inputs, Setting, SettingFlag, Source, image, jvm_options, keys, kubernetes};
-use crate::properties::{self, Encoding};
-use crate::user_file;
+use crate::{properties, user_file};
 use std::path::Path;
 
 /// Returns all settings that were given outside of `dynamicConfigFile`, in ascending precedence.
@@ -21,35 +20,20 @@ pub fn collect(inputs: &Inputs, problems: &mut Problems) -> Vec<Setting> {
 /// Reads the entries of a file in properties format.
 pub(crate) fn from_file(path: &Path, bytes: &[u8], problems: &mut Problems) -> Vec<Setting> {
     let source = |line| Source::File { path: path.to_owned(), line };
-    let problem_at = |line, reason: &str, hint| Problem::at(source(line), "", reason, hint);
-    let decoded = match properties::decode(bytes) {
-        Ok(decoded) => decoded,
-        Err(not_text) => {
-            let hint = "use a UTF-8 text file with one key=value per line";
-            problems.reject(problem_at(not_text.line, &not_text.to_string(), hint));
-            return Vec::new();
-        }
-    };
-    match properties::parse(&decoded.text) {
+    let text = user_file::decode(bytes);
+    match properties::parse(&text) {
         Ok(entries) => {
-            // In comments the encoding does not matter.
-            if let Some(entry) = entries.iter().find(|entry| !(entry.key.is_ascii() && entry.value.is_ascii()))
-                && decoded.encoding == Encoding::Latin1
-            {
-                let reason = "the file is not UTF-8; it is read as Latin-1, as Java would";
-                problems.warn(problem_at(entry.line, reason, "save it as UTF-8"));
-            }
             let setting = |entry: properties::Entry| {
                 // Without `=`, an unknown key may be the first word of a stray password. Dropping the value keeps the
                 // key out of messages, too (see `Setting::printable_name`).
-                let is_stray = !decoded.text[entry.range].contains('=') && keys::find(&entry.key).is_none();
+                let is_stray = !text[entry.range].contains('=') && keys::find(&entry.key).is_none();
                 let value = if is_stray { String::new() } else { entry.value };
                 Setting { name: entry.key, value, source: source(entry.line) }
             };
             entries.into_iter().map(setting).collect()
         }
         Err(error) => {
-            problems.reject(problem_at(error.line, &error.to_string(), "write a backslash as \\\\"));
+            problems.reject(Problem::at(source(error.line), "", error.reason, error.hint));
             Vec::new()
         }
     }

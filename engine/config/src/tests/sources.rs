@@ -90,22 +90,40 @@ fn two_entries_with_the_same_server_id_are_rejected() {
 }
 
 #[test]
-fn binary_files_are_rejected_and_other_encodings_are_decoded() {
+fn only_a_comment_may_have_bytes_that_are_not_text() {
     let read =
         |bytes: &[u8]| Config::load(&Inputs { file: Some(("zoo.cfg".into(), bytes.to_vec())), ..Inputs::default() }, 1);
-    let errors = read(b"d\0a\0t\0a\0").unwrap_err().errors;
-    assert_eq!(
-        errors[0].to_string(),
-        "zoo.cfg:1: found a NUL byte: this is not a text file, or it is in UTF-16; \
-         use a UTF-8 text file with one key=value per line"
-    );
-    let (config, problems) = read(b"tickTime=5\ndataDir=/d\xe4t\n").unwrap();
-    assert_eq!(config.data.dir, PathBuf::from("/dät"));
-    assert!(problems.warnings[0].to_string().starts_with("zoo.cfg:2: the file is not UTF-8"), "{problems}");
+    let rejected: [&[u8]; 3] = [b"#\nd\0a\0t\0a\0", b"#\ndataDir=/d\xe4t\n", b"#\nssl.keyStore.password=a\\\n gr\xfcn"];
+    for bytes in rejected {
+        assert_eq!(
+            read(bytes).unwrap_err().errors[0].to_string(),
+            "zoo.cfg:2: the line is not UTF-8 text; save the file as UTF-8, or use escapes such as \\u00e4"
+        );
+    }
+    let (config, _) = read(b"# Pr\xfcfstand \0\ndataDir=/d\xc3\xa4t\n").unwrap();
+    assert_eq!(config.data.dir, PathBuf::from("/dät"), "a comment changes no value");
     let (_, problems) = read(b"\xef\xbb\xbf# Pr\xfcfstand\r\ndataDir=/d\r\n").unwrap();
     assert_eq!(problems, Problems::default(), "a comment may be in any encoding");
     let (config, _) = read(b"\xff\xfed\0a\0t\0a\0D\0i\0r\0=\0/\0d\0\r\0\n\0").unwrap();
     assert_eq!(config.data.dir, PathBuf::from("/d"));
+}
+
+#[test]
+fn scripts_and_myid_must_be_text_outside_of_comments() {
+    let errors = |name: &str, bytes: &[u8]| -> String {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join(name), bytes).unwrap();
+        let text = format!("dataDir={}\nserver.id=1\nserver.1=a:1:2\nserver.2=b:1:2", dir.path().display());
+        let file = Some((dir.path().join("zoo.cfg"), text.into_bytes()));
+        let problems = Config::load(&Inputs { file, ..Inputs::default() }, 1).err().unwrap_or_default();
+        told(&problems.errors).concat().replace(&format!("{}/", dir.path().display()), "")
+    };
+    let message = |place: &str| format!("{place}: the line is not UTF-8 text; save the file as UTF-8");
+    assert_eq!(errors("java.env", b"# Pr\xfcfstand\nJVMFLAGS=-Dzookeeper.snapCount=7 # \0\n"), "");
+    assert_eq!(errors("java.env", b"#\nJVMFLAGS=-Dpassword=gr\xfcn\n"), message("java.env:2"));
+    assert_eq!(errors("java.env", b"A\0=\0B\0"), message("java.env:1"));
+    assert_eq!(errors("myid", b"\xff\xfe1\0\r\0\n\0"), "");
+    assert_eq!(errors("myid", b"1\0\n\0"), message("myid:1"));
 }
 
 /// Loads a configuration from a directory with these scripts; returns the settings that come from them, and the warnings.

@@ -46,11 +46,8 @@ impl ClientView {
     /// Reads the configuration, and skips invalid settings.
     ///
     /// # Errors
-    /// The file is not text, or the ports are in a dynamic file that cannot be read.
+    /// The ports are in a dynamic file that cannot be read.
     pub fn read(inputs: &Inputs) -> Result<ClientView, String> {
-        if let Some((_, bytes)) = &inputs.file {
-            properties::decode(bytes).map_err(|error| error.to_string())?;
-        }
         let mut problems = Problems::default();
         let mut settings = Settings::resolve(inputs, &mut problems);
         let has_port = settings.given(&keys::CLIENT_PORT).or(settings.given(&keys::SECURE_CLIENT_PORT)).is_some();
@@ -133,7 +130,7 @@ fn is_misspelled_port(warning: &Problem) -> bool {
 ///
 /// If a variable supplies `dataDir`, a server needs nothing from its file, which may then have only comments.
 fn is_server_file(bytes: &[u8], has_data_dir: bool) -> bool {
-    let entries = properties::decode(bytes).ok().and_then(|file| properties::parse(&file.text).ok());
+    let entries = properties::parse(&user_file::decode(bytes));
     let (mut known, mut unknown) = (0, 0);
     for entry in entries.unwrap_or_default() {
         let Some(key) = keys::find(&entry.key).filter(|key| !key.family) else {

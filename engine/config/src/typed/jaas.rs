@@ -7,6 +7,7 @@
 //! };
 //! ```
 
+use crate::user_file::{NotText, check_text};
 use std::iter::Peekable;
 use std::str::CharIndices;
 use thiserror::Error;
@@ -58,6 +59,7 @@ impl std::fmt::Debug for Module {
 pub(crate) struct SyntaxError {
     line: usize,
     reason: String,
+    pub(crate) hint: &'static str,
 }
 
 /// Parses all sections of a file.
@@ -97,16 +99,32 @@ struct Tokens<'a> {
 }
 
 impl Tokens<'_> {
+    fn position(&mut self) -> usize {
+        self.chars.peek().map_or(self.text.len(), |(at, _)| *at)
+    }
+
     fn error<T>(&mut self, reason: String) -> Result<T, SyntaxError> {
-        let at = self.chars.peek().map_or(self.text.len(), |(at, _)| *at);
-        Err(SyntaxError { line: self.text[..at].lines().count().max(1), reason })
+        let at = self.position();
+        Err(SyntaxError { line: self.text[..at].lines().count().max(1), reason, hint: "fix the syntax" })
+    }
+
+    /// Checks the word that was just read. Java would replace its invalid bytes, and so change a password.
+    fn check_word(&mut self, start: usize) -> Result<(), SyntaxError> {
+        let end = self.position();
+        check_text(self.text, start..end).map_err(|NotText { line }| SyntaxError {
+            line,
+            reason: NotText::REASON.to_owned(),
+            hint: NotText::HINT,
+        })
     }
 
     fn next(&mut self) -> Result<Option<Token>, SyntaxError> {
         while let Some((at, c)) = self.chars.next() {
             let rest = &self.text[at..];
             match c {
-                '/' if rest.starts_with("//") => while self.chars.next_if(|(_, c)| *c != '\n').is_some() {},
+                '/' if rest.starts_with("//") => {
+                    while self.chars.next_if(|(_, c)| !matches!(*c, '\n' | '\r')).is_some() {}
+                }
                 '/' if rest.starts_with("/*") => {
                     let Some(end) = rest[2..].find("*/") else {
                         return self.error("a comment is not closed".to_owned());
@@ -114,7 +132,10 @@ impl Tokens<'_> {
                     while self.chars.next_if(|(position, _)| *position < at + end + "/**/".len()).is_some() {}
                 }
                 '{' | '}' | ';' | '=' => return Ok(Some(Token::Symbol(c))),
-                '"' | '\'' => return self.read_quoted(c).map(Some),
+                '"' | '\'' => {
+                    let token = self.read_quoted(c)?;
+                    return self.check_word(at).map(|()| Some(token));
+                }
                 _ if c.is_whitespace() => {}
                 _ => {
                     let mut word = String::from(c);
@@ -131,7 +152,7 @@ impl Tokens<'_> {
                     while let Some((_, c)) = self.chars.next_if(|(at, c)| is_word_char(*c) && !is_comment(*at)) {
                         word.push(c);
                     }
-                    return Ok(Some(Token::Word(word)));
+                    return self.check_word(at).map(|()| Some(Token::Word(word)));
                 }
             }
         }
@@ -246,6 +267,7 @@ mod tests {
         assert_eq!(options(r#"S { m required p="\101\477\0\b"; };"#), [pair("p", "A'7\0\x08")]);
         assert_eq!(options("S { m required a=b// c=d\n e=true/*/ g=h */; };"), [pair("a", "b"), pair("e", "true")]);
         assert_eq!(options("S { m required a=b//c; };"), [pair("a", "b//c")]);
+        assert_eq!(options("// users\rS { m required a=b; };"), [pair("a", "b")]);
         assert_eq!(parse(" \n// nothing\n"), Ok(Vec::new()));
     }
 

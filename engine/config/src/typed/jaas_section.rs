@@ -7,7 +7,7 @@ use super::jaas::{self, ControlFlag, Module};
 use crate::secret::{NOT_SHOWN, Secret, is_file_content};
 use crate::settings::java::JavaProperties;
 use crate::settings::keys;
-use crate::{properties, user_file};
+use crate::user_file;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -116,11 +116,10 @@ fn unset_property_error(name: &str) -> JaasError {
 impl JaasSection {
     /// Returns `None` if the file has no such section, or an empty one.
     pub(crate) fn from_file(path: &Path, name: &str, java: &JavaProperties) -> Result<Option<JaasSection>, JaasError> {
-        let unreadable = |error: &dyn std::fmt::Display, hint| JaasError::new(format!("cannot be read: {error}"), hint);
-        let bytes =
-            user_file::read(path).map_err(|error| unreadable(&error, "correct the path, or make the file readable"))?;
-        let decoded = properties::decode(&bytes).map_err(|error| unreadable(&error, "save it as a text file"))?;
-        JaasSection::parse(&decoded.text, name, java, Placeholders::Expand)
+        let text = user_file::read_to_string(path).map_err(|error| {
+            JaasError::new(format!("cannot be read: {error}"), "correct the path, or make the file readable")
+        })?;
+        JaasSection::parse(&text, name, java, Placeholders::Expand)
     }
 
     /// As [`JaasSection::from_file`], for inline text. `${...}` is not expanded, since it may be part of a password.
@@ -134,7 +133,9 @@ impl JaasSection {
         java: &JavaProperties,
         placeholders: Placeholders,
     ) -> Result<Option<JaasSection>, JaasError> {
-        let invalid = |error| JaasError::new(format!("is not a valid JAAS configuration: {error}"), "fix the syntax");
+        let invalid = |error: jaas::SyntaxError| {
+            JaasError::new(format!("is not a valid JAAS configuration: {error}"), error.hint)
+        };
         let mut named = jaas::parse(text).map_err(invalid)?.into_iter().filter(|section| section.name == name);
         let Some(mut modules) = named.next().map(|section| section.modules).filter(|all| !all.is_empty()) else {
             return Ok(None);

@@ -94,8 +94,11 @@ mod tests {
             "Client {{ {DIGEST} user_other=\"x\"; }};\r\nServer {{\r\n {DIGEST} user_b\u{e4}r=\"s\u{fc}\" debug=true;\r\n}};"
         );
         let latin1: Vec<u8> = text.chars().map(|c| u8::try_from(c).unwrap()).collect();
+        let failure = load_with_jaas(&latin1, "").0.access.sasl_failure.unwrap().to_string();
+        assert!(failure.ends_with("line 3: the line is not UTF-8 text; save the file as UTF-8"), "{failure}");
+        let commented = [&b"// Pr\xfcfstand\n/* \0\xff */"[..], text.as_bytes()].concat();
         let utf16: Vec<u8> = "\u{feff}".encode_utf16().chain(text.encode_utf16()).flat_map(u16::to_le_bytes).collect();
-        for bytes in [text.as_bytes(), &latin1, &utf16] {
+        for bytes in [text.as_bytes(), &commented, &utf16] {
             let (config, warnings) = load_with_jaas(bytes, "superUser=boss\nsuperUser.2=other");
             assert_eq!((users(&config), warnings), (vec![("b\u{e4}r", "s\u{fc}")], Vec::new()));
             assert_eq!(config.access.sasl.as_ref().unwrap().super_users, ["boss", "other"]);
@@ -113,7 +116,7 @@ mod tests {
             ("Server { a.B required; };", "uses the unsupported login module a.B"),
             (kerberos, "has no keyTab option"),
             ("Server { a.B required }", "is not a valid JAAS configuration: line 1"),
-            ("a\0b", "cannot be read: found a NUL byte"),
+            ("a\0b", "line 1: the line is not UTF-8 text"),
         ] {
             let failure = load_with_jaas(text.as_bytes(), "").0.access.sasl_failure.unwrap();
             assert!(failure.reason.contains(why), "{failure}");

@@ -4,7 +4,7 @@ use crate::exit::Status;
 use crate::settings::key_type::parse_int;
 use crate::settings::problem::{Problem, Problems};
 use crate::settings::{Setting, Settings, Source, image, keys};
-use crate::{properties, user_file};
+use crate::user_file::{self, NotText};
 use std::io;
 use std::path::Path;
 
@@ -87,8 +87,8 @@ fn read_myid(path: &Path) -> Result<Option<u8>, Box<Problem>> {
         let source = Source::File { path: path.to_owned(), line: 1 };
         Box::new(Problem::at(source, "", reason, hint).with_status(Status::Identity))
     };
-    let text = match user_file::read(path) {
-        Ok(bytes) => properties::decode(&bytes).map_err(|error| problem(error.to_string(), CONTENT_HINT))?.text,
+    let text = match user_file::read_to_string(path) {
+        Ok(text) => text,
         // If a file is in the place of the data directory, the check of that directory reports it.
         Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
             return Ok(None);
@@ -100,6 +100,9 @@ fn read_myid(path: &Path) -> Result<Option<u8>, Box<Problem>> {
     };
     // ZooKeeper reads only the first line.
     let line = text.trim().lines().next().unwrap_or_default().trim();
+    if !user_file::is_text(line) {
+        return Err(problem(NotText::REASON.to_owned(), NotText::HINT));
+    }
     let reason =
         || format!("{:?} is not an integer from 0 to 255", line.chars().take(MAX_QUOTED_CHARS).collect::<String>());
     let hint = if is_large_id(line) { RENUMBER_HINT } else { CONTENT_HINT };

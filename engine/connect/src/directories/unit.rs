@@ -66,7 +66,7 @@ impl Unit {
         // Each value has the form `PATH (ignore_errors=no)`.
         for (path, _) in self.values("EnvironmentFiles").filter_map(|value| value.rsplit_once(" (")) {
             match user_file::read(path) {
-                Ok(bytes) => variables.extend(String::from_utf8_lossy(&bytes).lines().filter_map(parse_assignment)),
+                Ok(bytes) => variables.extend(user_file::decode(&bytes).lines().filter_map(parse_assignment)),
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
                 Err(error) => eprintln!("note: cannot check whether {path} sets the server's directories: {error}"),
             }

@@ -41,7 +41,11 @@ impl Mount {
 
 /// Returns the mount point of the disk for `dir` if `/etc/fstab` names it and it is not mounted.
 pub(super) fn unmounted_fstab_entry(dir: &Path) -> Option<PathBuf> {
-    find_unmounted(&fs::read_to_string("/etc/fstab").ok()?, &mountinfo()?, &resolve_symlinks(dir))
+    find_unmounted(
+        &ringkeeper_config::user_file::read_to_string("/etc/fstab").ok()?,
+        &mountinfo()?,
+        &resolve_symlinks(dir),
+    )
 }
 
 /// Returns true if `dir` is the mount point of a tmpfs or a Kubernetes emptyDir; false for a directory below one.

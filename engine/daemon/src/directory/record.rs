@@ -5,6 +5,7 @@ use super::Diagnosis;
 use ringkeeper_config::exit::Status;
 use ringkeeper_config::key_type::parse_int;
 use ringkeeper_config::properties::{self, Entry};
+use ringkeeper_config::user_file;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -25,7 +26,8 @@ impl<'a> Record<'a> {
     pub(super) fn parse(name: &'a str, bytes: &[u8], hint: &'a str) -> Result<Record<'a>, Diagnosis> {
         let mut record = Record { name, hint, entries: Vec::new() };
         // The kind of syntax error does not matter: the server writes these files, and the fix is the same.
-        let text = properties::decode(bytes).map_err(|_| record.parse_error())?.text;
+        let text = user_file::decode(bytes);
+        user_file::check_no_nul(&text).map_err(|_| record.parse_error())?;
         record.entries = properties::parse(&text).map_err(|_| record.parse_error())?;
         match record.value("format").and_then(parse_int) {
             Some(FORMAT) => Ok(record),

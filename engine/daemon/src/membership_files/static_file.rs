@@ -1,8 +1,8 @@
 //! Edits `zoo.cfg`: replaces its `server.N`, `group.N` and `weight.N` entries with `dynamicConfigFile`, may remove the
 //! client address, and appends missing settings. Every other byte stays as it is.
 
-use ringkeeper_config::keys;
 use ringkeeper_config::properties::{self, Entry};
+use ringkeeper_config::{keys, user_file};
 
 /// Returns the content of a configuration file whose `dynamicConfigFile` is `path`; equal to `bytes` if the file
 /// already is like this. The client address is removed if the server's own line in `path` has one: the two could
@@ -10,9 +10,8 @@ use ringkeeper_config::properties::{self, Entry};
 ///
 /// `None` if the file cannot be parsed, or has no members that could be replaced.
 pub(super) fn with_dynamic_file(bytes: &[u8], path: &str, has_client_address: bool) -> Option<Vec<u8>> {
-    let decoded = properties::decode(bytes).ok()?;
-    let text: &str = &decoded.text;
-    let entries: Vec<Entry> = properties::parse(text).ok()?;
+    let text = user_file::decode(bytes);
+    let entries: Vec<Entry> = properties::parse(&text).ok()?;
     let has_key = |entry: &Entry, names: &[&str]| keys::find(&entry.key).is_some_and(|key| names.contains(&key.name));
     let member_keys = [keys::SERVER.name, keys::GROUP.name, keys::WEIGHT.name, keys::DYNAMIC_CONFIG_FILE.name];
     let client_keys = [keys::CLIENT_PORT.name, keys::CLIENT_PORT_ADDRESS.name];
@@ -21,38 +20,28 @@ pub(super) fn with_dynamic_file(bytes: &[u8], path: &str, has_client_address: bo
     let anchor: &Entry =
         entries.iter().find(points_to_path).or(entries.iter().find(|entry| has_key(entry, &member_keys)))?;
 
-    let mut new = String::with_capacity(text.len());
-    let mut copied_up_to = 0;
+    let mut replacements = Vec::new();
     for entry in &entries {
-        let is_anchor = entry.range == anchor.range;
-        let is_removed = has_key(entry, &member_keys) || has_client_address && has_key(entry, &client_keys);
-        if !is_removed {
-            continue;
-        }
-        new.push_str(&text[copied_up_to..entry.range.start]);
-        copied_up_to = entry.range.end;
-        let lines: &str = &text[entry.range.clone()];
-        if is_anchor && points_to_path(&entry) {
-            new.push_str(lines);
-        } else if is_anchor {
+        let is_replaced = has_key(entry, &member_keys) || has_client_address && has_key(entry, &client_keys);
+        if is_replaced && entry.range != anchor.range {
+            replacements.push((entry.range.clone(), String::new()));
+        } else if is_replaced && !points_to_path(&entry) {
+            let lines: &str = &text[entry.range.clone()];
             let line_end: &str = &lines[lines.trim_end_matches(['\r', '\n']).len()..];
-            new.push_str(&format!("{}={}{line_end}", keys::DYNAMIC_CONFIG_FILE.name, escaped(path)));
+            let new = format!("{}={}{line_end}", keys::DYNAMIC_CONFIG_FILE.name, escaped(path));
+            replacements.push((entry.range.clone(), new));
         }
     }
-    new.push_str(&text[copied_up_to..]);
-
-    let bom_len = bytes.len() - decoded.encoding.encode(text).len();
-    Some([&bytes[..bom_len], &decoded.encoding.encode(&new)].concat())
+    Some(user_file::replace_lines(bytes, &replacements))
 }
 
 /// Appends those of the settings that the file does not have; `None` if it cannot be parsed.
-pub(super) fn with_missing_settings(mut bytes: Vec<u8>, settings: &[(&str, String)]) -> Option<Vec<u8>> {
-    let decoded = properties::decode(&bytes).ok()?;
-    let entries: Vec<Entry> = properties::parse(&decoded.text).ok()?;
-    for (name, value) in settings.iter().filter(|(name, _)| entries.iter().all(|entry| entry.key != *name)) {
-        bytes.extend(decoded.encoding.encode(&format!("\n{name}={}\n", escaped(value))));
-    }
-    Some(bytes)
+pub(super) fn with_missing_settings(bytes: &[u8], settings: &[(&str, String)]) -> Option<Vec<u8>> {
+    let text = user_file::decode(bytes);
+    let entries: Vec<Entry> = properties::parse(&text).ok()?;
+    let missing = settings.iter().filter(|(name, _)| entries.iter().all(|entry| entry.key != *name));
+    let lines: Vec<String> = missing.map(|(name, value)| format!("\n{name}={}\n", escaped(value))).collect();
+    Some(user_file::replace_lines(bytes, &[(text.len()..text.len(), lines.concat())]))
 }
 
 /// Escapes a value for a Java properties file, which ZooKeeper reads as Latin-1.
@@ -111,7 +100,7 @@ mod tests {
     fn encodings_and_byte_order_marks() {
         let new = b"dynamicConfigFile=/c/zoo.cfg.dynamic.a\n";
         let cases: [(&[u8], &[u8]); 4] = [
-            (b"# Pr\xfcfstand\n", b"dataDir=/d\xe4t\n"),
+            (b"# Pr\xfcfstand\n", b"dataDir=/d\xc3\xa4t\n# \xe2\x82"),
             ("\u{feff}# Prüfstand\n".as_bytes(), "dataDir=/dät\n".as_bytes()),
             (b"\xef\xbb\xbf# Pr\xfcfstand\n", b""),
             (b"", "# 😀".as_bytes()),
@@ -124,6 +113,8 @@ mod tests {
         };
         let (before, after) = ("# ü😀\r\nserver.1=a:1:2\r\n", "# ü😀\r\ndynamicConfigFile=/c/zoo.cfg.dynamic.a\r\n");
         check(&wide(before), false, &wide(after));
+        let appended = with_missing_settings(&wide(before), &[("a", "1".to_owned())]);
+        assert_eq!(appended, Some(wide(&format!("{before}\na=1\n"))));
     }
 
     #[test]
@@ -177,7 +168,7 @@ mod tests {
 
     #[test]
     fn files_without_members_are_left_alone() {
-        for text in [&b"tickTime=5\n"[..], b"", b"server.1=\\u12", b"\0server.1=a:1:2"] {
+        for text in [&b"tickTime=5\n"[..], b"", b"server.1=\\u12", b"\0server.1=a:1:2", b"server.1=\xe4:1:2"] {
             assert_eq!(with_dynamic_file(text, NAME, true), None);
         }
     }

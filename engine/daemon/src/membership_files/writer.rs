@@ -140,7 +140,7 @@ impl Writer {
         let has_client_address = members.members().any(|(id, member)| id == self.local_id && member.client.is_some());
         let before: Vec<u8> = user_file::read(config)?;
         let after: Vec<u8> = with_dynamic_file(&before, name, has_client_address)
-            .and_then(|after| with_missing_settings(after, &self.tls_settings))
+            .and_then(|after| with_missing_settings(&after, &self.tls_settings))
             .ok_or_else(|| {
                 io::Error::other("it no longer contains server.N entries or dynamicConfigFile, or cannot be parsed")
             })?;

@@ -58,7 +58,7 @@ impl ZooCfg {
 }
 
 fn read_entries(file: &Path) -> anyhow::Result<BTreeMap<String, String>> {
-    let read = || anyhow::Ok(properties::parse(&properties::decode(&user_file::read(file)?)?.text)?);
+    let read = || anyhow::Ok(properties::parse(&user_file::read_to_string(file)?)?);
     let entries = read().with_context(|| file.display().to_string())?;
     Ok(entries.into_iter().map(|entry| (entry.key, entry.value)).collect())
 }

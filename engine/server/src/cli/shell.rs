@@ -4,7 +4,7 @@ use super::Failure;
 use super::shared_flags::PropertiesFile;
 use clap::Args;
 use ringkeeper_client::{Login, Tls};
-use ringkeeper_config::{units, user_file};
+use ringkeeper_config::{properties, units, user_file};
 use ringkeeper_connect::{Connection, ConnectionArgs, FLAGS, Sources};
 use ringkeeper_shell::{EXIT_STATUSES, Format, Settings, Source};
 use ringkeeper_status::version;
@@ -135,7 +135,11 @@ fn try_run(arguments: &Arguments) -> Result<u8, String> {
         login: connection.load_login_or_java_flags()?.map(Login::from),
         auth: connection.shell_auth()?.map(|(scheme, credential)| (scheme, credential.expose().into())),
         stop_on_failure: arguments.stop,
-        read_file: |path| user_file::read_to_string(path),
+        read_file: |path| {
+            let text = user_file::read_to_string(path)?;
+            properties::parse(&text).map_err(io::Error::other)?;
+            Ok(text)
+        },
         version: match format {
             Format::ZkCli => format!("ZooKeeper CLI version: {}", version::zookeeper()),
             Format::Text | Format::Json => format!("Ringkeeper CLI version: {}", version::long()),

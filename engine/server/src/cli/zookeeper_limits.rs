@@ -63,8 +63,8 @@ pub(super) fn unsupported_znode_types(tree: &Tree) -> impl Iterator<Item = Unsup
 pub(super) fn values_with_units(file: &Path) -> Vec<String> {
     // The path may be a data directory instead of a configuration. These warnings are only advice, so a file
     // that cannot be read or parsed gives none.
-    let text = user_file::read(file).ok().and_then(|bytes| properties::decode(&bytes).ok());
-    let entries = text.and_then(|decoded| properties::parse(&decoded.text).ok()).unwrap_or_default();
+    let text = user_file::read_to_string(file).unwrap_or_default();
+    let entries = properties::parse(&text).unwrap_or_default();
     let describe = |entry: &properties::Entry| {
         if parse_int(&entry.value).is_some() {
             return None;

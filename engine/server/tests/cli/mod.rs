@@ -136,7 +136,13 @@ fn many_commands_from_a_pipe_or_a_file(server: SocketAddr) {
     for (text, status) in [(&b"create /u\n\xff\xfe\nls /\n"[..], 1), (&b"get /nope\n\xff\n"[..], 4)] {
         std::fs::write(path, text).unwrap();
         let output = cli(server, &["-f", path]);
-        assert!(output.status == Some(status) && output.err.contains("cannot read the commands"), "{}", output.err);
+        assert!(output.status == Some(status) && output.err.contains("line 2 is not UTF-8 text"), "{}", output.err);
+    }
+    let wide: Vec<u8> = "\u{feff}ls /a\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for text in [&b"# Pr\xfcfstand\nls /a\n"[..], wide.as_slice()] {
+        std::fs::write(path, text).unwrap();
+        let output = cli(server, &["-f", path]);
+        assert_eq!((output.out.as_str(), output.status), ("[b]\n", Some(0)), "{}", output.err);
     }
 }
 

@@ -85,15 +85,11 @@ fn config_check_gives_the_startup_exit_status_and_changes_no_files() {
 
 #[test]
 fn warnings_fail_a_strict_config_check() {
-    let cases: [(&[u8], &str); 4] = [
+    let cases: [(&[u8], &str); 3] = [
         (b"ticktime=5\n", "DIR/zoo.cfg:2: ticktime is not a known setting; did you mean tickTime?"),
         (
             b"tickTime=500\ntickTime=600\n",
             "DIR/zoo.cfg:3: tickTime=600 is set twice, and overrides DIR/zoo.cfg:2; keep one of them",
-        ),
-        (
-            b"X509AuthenticationProvider.superUser=CN=J\xf6rg\n",
-            "DIR/zoo.cfg:2: the file is not UTF-8; it is read as Latin-1, as Java would; save it as UTF-8",
         ),
         (b"jvm.pause.monitor=true\n", "DIR/zoo.cfg:2: jvm.pause.monitor has no effect: there is no JVM to monitor"),
     ];

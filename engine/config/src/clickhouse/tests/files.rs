@@ -131,7 +131,7 @@ fn files_are_read_in_all_common_encodings() {
         format!("\u{feff}<?xml version='1.0'?>{}", text.replace('>', ">\r\n\t")).into(),
         utf16(u16::to_le_bytes),
         utf16(u16::to_be_bytes),
-        text.chars().map(|c| u8::try_from(c).unwrap()).collect(),
+        [&b"<!-- Pr\xfcfstand -->"[..], text.as_bytes()].concat(),
         text.replace("9181", "9<!-- port -->1&#56;1").into(),
         text.replace("&amp;", "<![CDATA[&]]>").into(),
         format!("<!DOCTYPE clickhouse [<!ENTITY port '9444'>]>{}", text.replace("9444", "&port;")).into(),
@@ -139,6 +139,23 @@ fn files_are_read_in_all_common_encodings() {
     for (index, bytes) in variants.into_iter().enumerate() {
         let machine = Fake { files: [("k.xml".into(), bytes)].into(), ..Fake::default() };
         assert_eq!(machine.translate(&["k.xml"], &[]).as_ref(), Ok(&expected), "variant {index}");
+    }
+}
+
+#[test]
+fn a_name_or_value_that_is_not_text_is_rejected_with_its_line() {
+    let files: [(&str, &[u8]); 6] = [
+        ("k.xml", b"<clickhouse>\n<path>/d\xe4t</path></clickhouse>"),
+        ("k.xml", b"<clickhouse>\n<path from_env='\xe4'/></clickhouse>"),
+        ("k.xml", b"\n<\0c\0/\0>\0"),
+        ("k.yaml", b"# Pr\xfcfstand\npath: /d\xe4t\n"),
+        ("k.yaml", b"a: 1\np\xe4th: /d\n"),
+        ("k.yaml", b"keeper_server: {}\n\0path: /d\n"),
+    ];
+    for (name, bytes) in files {
+        let machine = Fake { files: [(name.into(), bytes.to_vec())].into(), ..Fake::default() };
+        let error = machine.translate(&[name], &[]).unwrap_err().to_string();
+        assert!(error.ends_with("line 2 is not UTF-8 text; save the file as UTF-8"), "{error}");
     }
 }
 

@@ -4,7 +4,8 @@ use crate::secret::{printable_password_path, printable_path};
 use crate::settings::kubernetes::is_service_link;
 use crate::settings::problem::{Problem, Problems};
 use crate::settings::{Setting, Source};
-use crate::user_file;
+use crate::user_file::{self, NotText};
+use std::io::ErrorKind;
 
 /// Removes quotes around a value. In the list form of a Compose file's `environment`, they become part of it.
 pub(super) fn unquoted(text: &str) -> &str {
@@ -28,10 +29,11 @@ pub(super) fn env_value<'a>(env: &'a [(String, String)], variable: &str) -> Opti
 pub(super) fn read_variable(env: &[(String, String)], variable: &str, problems: &mut Problems) -> Option<String> {
     let file_variable = format!("{variable}_FILE");
     let Some(path) = env_value(env, &file_variable) else { return env_value(env, variable).map(str::to_owned) };
-    match user_file::read_to_string(path) {
+    match user_file::read_value(path) {
         Ok(text) => Some(text.trim().to_owned()).filter(|text| !text.is_empty()),
         Err(error) => {
-            let hint = format!("correct the path, or set {variable} directly");
+            let fix = if error.kind() == ErrorKind::InvalidData { NotText::HINT } else { "correct the path" };
+            let hint = format!("{fix}, or set {variable} directly");
             let printable = if variable.contains("PASSWORD") { printable_password_path } else { printable_path };
             let path = printable(path.as_ref());
             let problem = Problem::at(Source::Env(file_variable), &path, format!("cannot be read: {error}"), hint);

@@ -2,7 +2,7 @@
 
 use super::output::display_absolute;
 use anyhow::Context as _;
-use ringkeeper_config::{Inputs, Problems, Settings, keys, user_file};
+use ringkeeper_config::{Inputs, Problems, Settings, keys, properties, user_file};
 use ringkeeper_connect::directories::command_inputs;
 use ringkeeper_offline::Directories;
 use ringkeeper_offline::source::is_snapshot_file;
@@ -72,6 +72,10 @@ fn is_named_like_configuration(path: &Path) -> bool {
 }
 
 fn configured_dirs(path: &Path, inputs: &Inputs, log: Option<&Path>) -> anyhow::Result<Directories> {
+    if let Some((_, bytes)) = &inputs.file {
+        properties::parse(&user_file::decode(bytes))
+            .with_context(|| format!("cannot read {} as a zoo.cfg; pass one, or a directory", path.display()))?;
+    }
     // Other settings do not matter here, and may be wrong.
     let settings = Settings::resolve(inputs, &mut Problems::default());
     let dir = |key| settings.text(key).map(Path::new);
