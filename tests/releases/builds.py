@@ -10,7 +10,7 @@ from servers import REPOSITORY
 
 # A command line, perhaps after a prompt, a variable or a pipe, and before a comment.
 EXAMPLE = re.compile(r"^(?: +|\$ )?((?:\w+=\S+ |\S.* \| )?(?:ringkeeper|loadgen) .*?)(?: +# .*)?$", re.MULTILINE)
-# A line break in the description of an option, or in one of loadgen's examples, which 8a12d00e wraps like prose.
+# A line break in the description of an option.
 WRAPPED = re.compile(r"(?<=\S)\n(?! {6}loadgen ) {6,}(?=\S)")
 
 

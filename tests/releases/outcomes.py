@@ -86,14 +86,13 @@ def differences(row: Row, old: Outcome, new: Outcome) -> Iterator[tuple[str, str
             yield path, f"was {before!s:.200}, is {after!s:.200}"
 
 
-def problems(row: Row, old: Outcome, new: Outcome, old_commit: str, new_commit: str) -> Iterator[str]:
-    both_differ = any(each.pattern == "status" and {old_commit, new_commit} <= set(each.releases) for each in row.allowances)
+def problems(row: Row, old: Outcome, new: Outcome, old_commit: str) -> Iterator[str]:
     # Two builds that fail alike on a mistake in the table would compare as equal.
-    if row.status not in (old.status, new.status) and not both_differ:
+    if row.status not in (old.status, new.status):
         yield f"neither build exits with {row.status}, but {old.status} and {new.status}: {(new.stderr or new.stdout).strip()[-400:]}"
         return
     found = dict(differences(row, old, new))
-    allowed = [each.pattern for each in row.allowances if old_commit in each.releases and new_commit not in each.releases]
+    allowed = [each.pattern for each in row.allowances if each.release == old_commit]
     yield from (f"{name} {description}" for name, description in found.items() if not matches(name, allowed))
     for pattern in allowed:
         if not any(fnmatchcase(name, pattern) for name in found):

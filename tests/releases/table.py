@@ -10,9 +10,9 @@ from builds import join_continued_lines
 
 @dataclass(frozen=True)
 class Allowance:
-    """A difference between these releases and today's build."""
+    """A difference between this release and today's build."""
 
-    releases: tuple[str, ...]
+    release: str
     pattern: str
     reason: str
 
@@ -48,8 +48,8 @@ class Row:
                 self.varies += value.split()
             case "optional":
                 self.optional += value.split()
-            case "allowed" if found := re.fullmatch(r"(.+?) from ([0-9a-f ]+): (.+)", value):
-                self.allowances += [Allowance(tuple(found[2].split()), pattern, found[3]) for pattern in found[1].split()]
+            case "allowed" if found := re.fullmatch(r"(.+?) from ([0-9a-f]+): (.+)", value):
+                self.allowances += [Allowance(found[2], pattern, found[3]) for pattern in found[1].split()]
             case _:
                 raise ValueError(f"invalid annotation after line {self.line}: {annotation}")
 

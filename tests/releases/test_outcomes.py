@@ -26,12 +26,11 @@ ONE = Outcome(0, '{"a": 1}')
         ("optional .a", ONE, Outcome(0, "{}"), None),
         ("allowed status from aaaa: a reason", Outcome(1), ONE, None),
         ("allowed status from bbbb: a reason", ONE, Outcome(1), "status was"),
-        ("allowed status from aaaa bbbb: a reason", Outcome(1), Outcome(1), None),
         ("allowed .a from aaaa: a reason", ONE, ONE, "the allowance for .a is not needed"),
     ],
 )
 def test_problems(annotation: str, before: Outcome, after: Outcome, expected: str | None) -> None:
     row = Row(1, "ringkeeper")
     row.annotate(annotation)
-    found = list(problems(row, before, after, "aaaa", "bbbb"))
+    found = list(problems(row, before, after, "aaaa"))
     assert [problem[: len(expected or "")] for problem in found] == ([expected] if expected else [])

@@ -16,7 +16,7 @@ def test_same_outcomes(path: Path, old: Build, new: Build, runs: dict[Path, list
     before, after = (run.result() for run in runs[path])
     report = []
     for row in table.read(path):
-        if row.line in before and (found := list(problems(row, before[row.line], after[row.line], old.commit, new.commit))):
+        if row.line in before and (found := list(problems(row, before[row.line], after[row.line], old.commit))):
             report += [f"{path.name}:{row.line}: {row.command}", *(f"    {problem}" for problem in found)]
     if report:
         pytest.fail("\n".join([f"from {old.commit} to {new.commit}:", *report]), pytrace=False)
