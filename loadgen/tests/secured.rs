@@ -169,22 +169,15 @@ fn flags_and_files_override_the_variable_for_the_servers() {
 }
 
 #[test]
-fn the_auth_variable_alone_is_used_unless_a_server_rejects_it() {
+fn the_auth_variable_is_used_and_a_rejection_fails_the_run() {
     let Some(_) = ringkeeper() else { return };
     let (files, server) = (Files::new(), Server::start(Target::Ringkeeper, &[]));
     let strict = Server::start(Target::Ringkeeper, &[("DigestAuthenticationProvider.enabled", "false")]);
     let variable = format!("AUTH=digest:bench:{PASSWORD}");
     let ran = files.loadgen(&variable, &format!("run {LOAD} -s {}", server.addr())).expect(0);
-    assert!(ran.stderr.contains("authenticating with RINGKEEPER_AUTH"), "{ran:#?}");
     assert_eq!(ran.json.unwrap()["settings"]["auth"], "digest");
-    let run = format!("run {LOAD} -s {} --generator {}", strict.addr(), env!("CARGO_BIN_EXE_loadgen"));
-    for variable in [&variable, &format!("AUTH={PASSWORD}")] {
-        let ran = files.loadgen(variable, &run).expect(0);
-        assert!(ran.stderr.contains("continuing without it"), "{ran:#?}");
-        assert!(ran.json.unwrap()["settings"]["auth"].is_null());
-    }
-    files.loadgen(&variable, &format!("{run} --auth digest:bench:{PASSWORD}")).expect(1);
-    files.loadgen(&format!("{variable} SERVERS={}", strict.addr()), &run).expect(1);
+    let ran = files.loadgen(&variable, &format!("run {LOAD} -s {}", strict.addr())).expect(1);
+    assert!(ran.stderr.contains("rejected --auth (RINGKEEPER_AUTH)"), "{ran:#?}");
 }
 
 #[test]

@@ -69,12 +69,6 @@ impl Connection {
         if self.flags.auth.is_some() { "--auth" } else { AUTH }
     }
 
-    /// Returns true if `RINGKEEPER_AUTH` is the only option variable, and no flag overrides it. Scripts written for
-    /// earlier releases export it in this way, and mean it neither for the shell nor for loadgen.
-    pub fn has_only_auth_variable(&self) -> bool {
-        self.flags.auth.is_none() && self.variables.len() == 1 && self.variables.contains_key(AUTH)
-    }
-
     /// Returns the scheme and credential to add to a session. `ip` and `x509` need no request, so they yield `None`.
     pub fn session_auth(&self) -> Result<Option<(String, Secret)>, String> {
         let Some(auth) = self.auth().filter(|auth| !["ip", "x509"].contains(&auth.expose())) else { return Ok(None) };
@@ -86,12 +80,6 @@ impl Connection {
         let (scheme, credential) =
             auth.expose().split_once(':').ok_or_else(|| format!("{source}: expected digest:user:password"))?;
         Ok(Some((scheme.to_owned(), credential.into())))
-    }
-
-    /// As [`Connection::session_auth`], but `RINGKEEPER_AUTH` counts only if another option variable is set. If
-    /// the shell used it, it would gain that user's permissions, and write the user into ACLs with the scheme `auth`.
-    pub fn shell_auth(&self) -> Result<Option<(String, Secret)>, String> {
-        if self.has_only_auth_variable() { Ok(None) } else { self.session_auth() }
     }
 
     /// Returns the one identity that an HTTP request can have. Kerberos is not among the choices.

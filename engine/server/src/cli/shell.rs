@@ -43,7 +43,7 @@ Examples:
     ringkeeper cli -server zk1:2181 -timeout 5000 -r -waitforconnection ls /
 
 The shell also works with ZooKeeper servers. Without --login, it uses `-Djava.security.auth.login.config` in
-CLIENT_JVMFLAGS. It uses RINGKEEPER_AUTH only if RINGKEEPER_SERVERS or another connection variable is set too.
+CLIENT_JVMFLAGS.
 ";
 
 /// Interactive shell for Ringkeeper or ZooKeeper, with the commands of zkCli.sh and more
@@ -133,7 +133,7 @@ fn try_run(arguments: &Arguments) -> Result<u8, String> {
         echo: std::env::var_os(IMAGE_KAFKA_SHELL).is_none(),
         tls: connection.load_tls()?.map(Tls::new),
         login: connection.load_login_or_java_flags()?.map(Login::from),
-        auth: connection.shell_auth()?.map(|(scheme, credential)| (scheme, credential.expose().into())),
+        auth: connection.session_auth()?.map(|(scheme, credential)| (scheme, credential.expose().into())),
         stop_on_failure: arguments.stop,
         read_file: |path| {
             let text = user_file::read_to_string(path)?;

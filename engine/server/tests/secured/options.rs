@@ -55,8 +55,7 @@ fn variables_select_no_mode_and_do_not_reach_a_server() {
         command
     };
     expect(&mut without_login(&format!("cli -s {file} whoami")), 0, "super");
-    let mut released_script = secured.bare(&format!("cli -s {file} whoami"));
-    assert!(!expect(released_script.env("RINGKEEPER_AUTH", "digest:super:admin"), 0, "ip").contains("super"));
+    expect(secured.bare(&format!("cli -s {file} whoami")).env("RINGKEEPER_AUTH", "digest:super:admin"), 0, "super");
     expect(without_login(&format!("cli -s {file} ls /")).env("RINGKEEPER_AUTH", "ip"), 0, "zookeeper");
     expect(&mut without_login(&format!("backup --server http://{} --into remote", server.admin())), 0, "");
     expect(&mut without_login(&format!("status {}", server.addr())), 3, "without --tls-ca");
