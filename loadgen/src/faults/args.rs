@@ -49,7 +49,7 @@ pub struct FaultArgs {
     #[serde(serialize_with = "seconds")]
     pub downtime: Duration,
     /// Timeout for each step, such as a failover or the start of a server. The run fails if a step takes longer.
-    #[arg(long = "timeout", alias = "patience", default_value = "60s")]
+    #[arg(long, default_value = "60s")]
     #[arg(value_parser = parse_duration, value_name = "TIME")]
     #[serde(rename = "patience", serialize_with = "seconds")]
     pub timeout: Duration,

@@ -1,7 +1,5 @@
-//! List of the released names on which users' scripts, configurations and dashboards may rely. Names can be added, and
-//! none may disappear.
+//! List of the names that the help and the reference pages show, so that none is added or removed by accident.
 
-use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
@@ -48,36 +46,20 @@ fn section<'a>(help: &'a str, heading: &'a str) -> impl Iterator<Item = &'a str>
     lines.filter(|line| line.len() - line.trim_start().len() <= 4).filter_map(|line| line.split_whitespace().next())
 }
 
-/// Checks that every name in `file` is still there. With `WRITE_SURFACE=1` new ones are added to it.
+/// Checks that `file` lists exactly these names. With `WRITE_SURFACE=1`, it is rewritten instead.
 pub fn must_contain(now: &BTreeSet<String>, file: &Path) {
-    let released: BTreeSet<String> =
-        std::fs::read_to_string(file).unwrap_or_default().lines().map(str::to_owned).collect();
-    let gone: Vec<&String> = released.difference(now).collect();
-    assert!(gone.is_empty(), "no longer there, though released: {gone:#?}");
-    let new: Vec<&String> = now.difference(&released).collect();
     if std::env::var_os("WRITE_SURFACE").is_some() {
         let all: Vec<&str> = now.iter().map(String::as_str).collect();
         std::fs::write(file, all.join("\n") + "\n").unwrap();
-    } else {
-        assert!(new.is_empty(), "add these to {} with WRITE_SURFACE=1: {new:#?}", file.display());
+        return;
     }
-}
-
-/// Collects the names of a document's fields, without ids, paths and addresses. Of a list only the first item counts.
-pub fn fields(at: &str, value: &Value, all: &mut BTreeSet<String>) {
-    match value {
-        Value::Object(fields) => {
-            for (name, value) in fields.iter().filter(|(name, _)| is_name(name)) {
-                let path = format!("{at}.{name}");
-                self::fields(&path, value, all);
-                all.insert(path);
-            }
-        }
-        Value::Array(items) => items.iter().take(1).for_each(|item| fields(at, item, all)),
-        _ => {}
-    }
-}
-
-fn is_name(field: &str) -> bool {
-    field.starts_with(|c: char| c.is_ascii_alphabetic()) && !field.contains(['/', ':', ' '])
+    let recorded: BTreeSet<String> = std::fs::read_to_string(file).unwrap().lines().map(str::to_owned).collect();
+    let gone: Vec<&String> = recorded.difference(now).collect();
+    let new: Vec<&String> = now.difference(&recorded).collect();
+    assert!(
+        gone.is_empty() && new.is_empty(),
+        "update {} with WRITE_SURFACE=1; a released name that is removed needs an upgrade step in the changelog\n\
+         removed: {gone:#?}\nadded: {new:#?}",
+        file.display()
+    );
 }

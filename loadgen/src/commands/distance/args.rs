@@ -121,7 +121,7 @@ pub struct DistanceArgs {
     #[serde(serialize_with = "seconds")]
     pub session_timeout: Duration,
     /// Timeout for each step, such as an election or the recovery of a region. The run fails if a step takes longer.
-    #[arg(long = "timeout", alias = "patience", default_value = "60s")]
+    #[arg(long, default_value = "60s")]
     #[arg(value_parser = parse_duration, value_name = "TIME")]
     #[serde(rename = "patience", serialize_with = "seconds")]
     pub timeout: Duration,
