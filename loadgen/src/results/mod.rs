@@ -10,7 +10,6 @@ pub mod document;
 pub mod durability;
 pub mod emulated_disk;
 pub mod failover;
-pub mod guarantees;
 pub mod measured;
 pub mod metric;
 pub mod output;

@@ -3,7 +3,6 @@
 use super::args::VerifyArgs;
 use super::results::{FaultRecord, VerifyResults};
 use crate::arguments::server_list;
-use crate::results::guarantees::with_display_names;
 use crate::results::summary::footer;
 use crate::units::{count, duration};
 use std::fmt::Write as _;
@@ -38,13 +37,12 @@ pub fn summary(args: &VerifyArgs, results: &VerifyResults) -> String {
     let (lost, expired) = (number(results.connections_lost), number(results.sessions_expired));
     let time = duration(results.check_seconds * 1e9);
     let _ = writeln!(text, "{lost} connections lost, {expired} sessions expired; checked in {time}");
-    let failures: Vec<String> = results.failures.iter().map(|failure| with_display_names(failure)).collect();
-    text += &footer(results.status, &failures);
+    text += &footer(results.status, &results.failures);
     if report.counts.is_empty() && results.failures.is_empty() {
         text.push_str("No consistency violations found.\n");
     } else {
         for (guarantee, n) in &report.counts {
-            let _ = writeln!(text, "VIOLATED {} times: {}", number(*n), with_display_names(guarantee));
+            let _ = writeln!(text, "VIOLATED {} times: {guarantee}", number(*n));
         }
     }
     text

@@ -1,6 +1,5 @@
 //! Collects the failures and warnings that qualify the results of a measurement.
 
-use crate::results::guarantees::with_display_names;
 use crate::results::metric::{ERROR_PATHS, Metric, Unit};
 use serde_json::Value;
 
@@ -39,7 +38,7 @@ pub fn caveats(results: &[Value]) -> Vec<String> {
 pub fn status_remarks(result: &Value) -> Vec<String> {
     let status = result.get("status").and_then(Value::as_str).filter(|status| *status != "complete");
     let failures = result.get("failures").and_then(Value::as_array).into_iter().flatten();
-    let failures = failures.filter_map(Value::as_str).map(with_display_names);
+    let failures = failures.filter_map(Value::as_str).map(str::to_owned);
     status.map(|status| format!("status: {status}")).into_iter().chain(failures).collect()
 }
 

@@ -4,7 +4,6 @@
 
 use super::load::quantile_points_us;
 use crate::reports::model::{Curve, Measurement, NANOS_PER_MICRO, Series, series};
-use crate::results::guarantees::with_display_names;
 use crate::results::metric::{Metric, Unit, of_command};
 use loadgen_driver::times::Percentiles;
 use serde::Deserialize;
@@ -101,7 +100,7 @@ fn split_unit(path: &str) -> (String, Unit) {
 }
 
 fn display_name(name: &str) -> String {
-    with_display_names(name).replace('_', " ")
+    name.replace('_', " ")
 }
 
 #[cfg(test)]

@@ -7,8 +7,7 @@ use super::report::CheckReport;
 use crate::commands::verify::history::Stat;
 use std::collections::BTreeSet;
 
-/// A key in result files. Users see the name in `results::guarantees`.
-const CHILDREN_GUARANTEE: &str = "lists of children are what was created and not deleted";
+const CHILDREN_GUARANTEE: &str = "child lists match the preceding creates and deletes";
 
 /// A response to `getChildren`.
 pub struct Listing<'h> {

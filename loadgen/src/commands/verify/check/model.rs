@@ -6,8 +6,7 @@ use super::report::CheckReport;
 use crate::commands::verify::history::{OpRequest, OpResponse, Stat};
 use std::collections::{HashMap, HashSet};
 
-/// A key in result files. Users see the name in `results::guarantees`.
-const VALUE_GUARANTEE: &str = "what is read was written";
+const VALUE_GUARANTEE: &str = "reads return only values that were written";
 
 /// Length of the number that a server appends to the name of a sequential node.
 pub const SEQUENCE_DIGITS: usize = 10;

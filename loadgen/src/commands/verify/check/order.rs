@@ -6,16 +6,15 @@ use super::report::CheckReport;
 use crate::commands::verify::history::{Entry, Op, OpRequest, OpResponse};
 use std::collections::HashMap;
 
-// These texts are keys in result files. Users see the names in `results::guarantees`.
-const SESSION_ZXID_GUARANTEE: &str = "a session's zxids never go back";
-const CLOSED_SESSION_GUARANTEE: &str = "a session that has ended does nothing more";
+const SESSION_ZXID_GUARANTEE: &str = "a session's zxids never decrease";
+const CLOSED_SESSION_GUARANTEE: &str = "a closed session gets no further responses";
 const SESSION_ORDER_GUARANTEE: &str = "a session's writes take effect in order";
 const REAL_TIME_GUARANTEE: &str = "writes are in real-time order";
-const UNIQUE_ZXID_GUARANTEE: &str = "each write has a zxid of its own";
-const SYNC_GUARANTEE: &str = "after a sync nothing is older than what was seen before it";
-const FAILED_WRITE_GUARANTEE: &str = "refusals are as current as writes";
-const SEQUENCE_GUARANTEE: &str = "sequence numbers rise";
-const EXPIRY_GUARANTEE: &str = "a session lives as long as it is heard";
+const UNIQUE_ZXID_GUARANTEE: &str = "each write has a unique zxid";
+const SYNC_GUARANTEE: &str = "sync() catches up with everything that any client has seen";
+const FAILED_WRITE_GUARANTEE: &str = "failed writes are in real-time order";
+const SEQUENCE_GUARANTEE: &str = "sequence numbers increase";
+const EXPIRY_GUARANTEE: &str = "a session does not expire before its timeout";
 
 pub fn check(history: &IndexedHistory<'_>, strict_sync: bool, report: &mut CheckReport) {
     check_session_order(history, report);

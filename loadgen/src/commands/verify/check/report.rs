@@ -24,7 +24,7 @@ pub struct CheckReport {
 }
 
 impl CheckReport {
-    /// Counts a violation. `guarantee` is a key in result files, so its text must not change.
+    /// Counts a violation.
     pub fn add_violation(&mut self, guarantee: &'static str, describe: impl FnOnce() -> String) {
         let count = self.counts.entry(guarantee).or_insert(0);
         *count += 1;

@@ -10,10 +10,9 @@ use crate::measurement::error_codes::{NO_NODE, NODE_EXISTS, NOT_EMPTY};
 use ringkeeper_protocol::error_code::ErrorCode;
 use std::collections::HashMap;
 
-// These texts are keys in result files. Users see the names in `results::guarantees`.
-const WRITE_GUARANTEE: &str = "every write fits what was there";
-const ERROR_GUARANTEE: &str = "every refusal has a reason";
-const READ_GUARANTEE: &str = "reads show the state at some point between what the session has seen and the answer";
+const WRITE_GUARANTEE: &str = "every write is consistent with the preceding state";
+const ERROR_GUARANTEE: &str = "every failed write is consistent with the state";
+const READ_GUARANTEE: &str = "reads return a state between the session's last seen zxid and the zxid of the response";
 
 const BAD_VERSION: i32 = ErrorCode::BadVersion as i32;
 const SESSION_MOVED: i32 = ErrorCode::SessionMoved as i32;

@@ -5,13 +5,13 @@ use crate::commands::verify::history::{Entry, Op, OpRequest, OpResponse, Stat};
 use ringkeeper_protocol::jute::WatcherEvent;
 
 const GOOD: &str = include_str!("good.jsonl");
-const FITS: &str = "every write fits what was there";
-const REASON: &str = "every refusal has a reason";
-const READS: &str = "reads show the state at some point between what the session has seen and the answer";
-const LISTS: &str = "lists of children are what was created and not deleted";
-const WRITTEN: &str = "what is read was written";
-const BEFORE: &str = "a watch fires before anything newer is seen";
-const ONCE: &str = "a watch fires once, and for a reason";
+const FITS: &str = "every write is consistent with the preceding state";
+const REASON: &str = "every failed write is consistent with the state";
+const READS: &str = "reads return a state between the session's last seen zxid and the zxid of the response";
+const LISTS: &str = "child lists match the preceding creates and deletes";
+const WRITTEN: &str = "reads return only values that were written";
+const BEFORE: &str = "a watch event arrives before any newer state is seen";
+const ONCE: &str = "a watch fires once, and only for a matching change";
 
 fn check(entries: &[Entry]) -> CheckReport {
     super::check_history(entries, true)
@@ -326,7 +326,7 @@ fn session_must_not_expire_before_its_timeout() {
     builder.entries.push(Entry::Session { client: 1, session: 1, at: 0, timeout_ms: 1_000, server: "s".into() });
     let mut early = builder.clone();
     early.entries.push(Entry::Expired { client: 1, session: 1, at: 999_000_000 });
-    early.breaks("a session lives as long as it is heard", "create /a = a1");
+    early.breaks("a session does not expire before its timeout", "create /a = a1");
     builder.entries.push(Entry::Expired { client: 1, session: 1, at: 1_001_000_000 });
     builder.assert_valid();
 }
@@ -404,7 +404,7 @@ fn mutations_of_a_recorded_history_are_detected() {
 fn zxids_of_a_session_do_not_go_back() {
     let builder =
         HistoryBuilder::new().done(1, set("/a", "a2"), 2, changed(2, 1)).done(1, get("/a", false), 1, data("a1", 1, 0));
-    builder.breaks_also("a session's zxids never go back: client 1's get /a", "set /a = a2");
+    builder.breaks_also("a session's zxids never decrease: client 1's get /a", "set /a = a2");
 }
 
 #[test]
@@ -417,7 +417,7 @@ fn writes_must_be_in_real_time_order() {
 fn two_writes_do_not_share_a_zxid() {
     let builder =
         HistoryBuilder::new().done(1, node("/c", "c1"), 5, made("/c", 5)).done(2, node("/b", "b1"), 5, made("/b", 5));
-    builder.at_once().breaks("each write has a zxid of its own", "create /c = c1");
+    builder.at_once().breaks("each write has a unique zxid", "create /c = c1");
 }
 
 #[test]
@@ -425,7 +425,7 @@ fn sync_must_catch_up_with_earlier_writes() {
     let builder =
         HistoryBuilder::new().done(1, set("/a", "a2"), 2, changed(2, 1)).done(2, sync(), 1, OpResponse::Nothing);
     assert!(super::check_history(&builder.entries, false).violations.is_empty());
-    builder.breaks("after a sync nothing is older than what was seen before it", "set /a = a2");
+    builder.breaks("sync() catches up with everything that any client has seen", "set /a = a2");
 }
 
 #[test]
@@ -438,7 +438,7 @@ fn sequence_numbers_rise() {
     };
     let builder = HistoryBuilder::new().done(1, queued("x"), 2, made("/q/x-0000000004", 2));
     let builder = builder.done(1, queued("y"), 3, made("/q/y-0000000005", 3)).assert_valid();
-    let rise = "sequence numbers rise";
+    let rise = "sequence numbers increase";
     builder.done(1, queued("z"), 4, made("/q/z-0000000005", 4)).breaks(rise, "create sequential /q/z- = z");
     HistoryBuilder::new().done(1, queued("x"), 2, made("/q/x-12", 2)).breaks(rise, "created /q/x-12");
 }
@@ -458,14 +458,14 @@ fn error_response_must_be_as_current_as_a_write() {
         .done(1, set("/a", "a2"), 5, changed(5, 1))
         .failed(2, node("/a", "a3"), 5, -110)
         .assert_valid();
-    let current = "refusals are as current as writes: client 2's create /a = a4";
+    let current = "failed writes are in real-time order: client 2's create /a = a4";
     builder.failed(2, node("/a", "a4"), 4, -110).breaks_also(current, "was sent after");
 }
 
 #[test]
 fn operation_after_session_close_is_a_violation() {
     let builder = HistoryBuilder::new().done(1, OpRequest::Close, 2, OpResponse::Nothing).assert_valid();
-    let ended = "a session that has ended does nothing more";
+    let ended = "a closed session gets no further responses";
     builder.done(1, get("/a", false), 2, data("a1", 1, 0)).breaks(ended, "get /a");
 }
 

@@ -8,9 +8,8 @@ use ringkeeper_protocol::jute::WatcherEvent;
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
 
-// These texts are keys in result files. Users see the names in `results::guarantees`.
-const ORDER_GUARANTEE: &str = "a watch fires before anything newer is seen";
-const ONCE_GUARANTEE: &str = "a watch fires once, and for a reason";
+const ORDER_GUARANTEE: &str = "a watch event arrives before any newer state is seen";
+const ONCE_GUARANTEE: &str = "a watch fires once, and only for a matching change";
 
 /// A watch that has not fired.
 #[derive(Clone, Copy)]
