@@ -15,25 +15,22 @@ pub const ALWAYS: &str = "always";
 pub const NO_FSYNC: &str = "no fsync";
 /// The role of a server that acknowledges no writes, so that its durability does not matter.
 pub const OBSERVER: &str = "observer";
-/// The first version of Ringkeeper whose `srvr` has a note unless writes are durable.
-const FIRST_VERSION_WITH_NOTE: [u32; 2] = [0, 6];
 
 /// Returns `log.durability` of a server with this response to `srvr`; `None` if it does not tell, as ZooKeeper.
 pub fn query(server: SocketAddr, security: &Security, srvr: &str) -> Option<String> {
-    let release = ringkeeper_release(Fields::from_srvr(srvr).version()?)?;
-    from_notes(release, srvr).map(str::to_owned).or_else(|| {
+    ringkeeper_release(Fields::from_srvr(srvr).version()?)?;
+    from_notes(srvr).map(str::to_owned).or_else(|| {
         let conf = send_command(server, security, "conf").ok()?;
         Fields::from_envi(&conf).get("log.durability").map(str::to_owned)
     })
 }
 
 /// Only the absence of all notes proves durability: one that is not recognised may be about it, in other words.
-fn from_notes<'s>(release: &str, srvr: &'s str) -> Option<&'s str> {
+fn from_notes<'s>(srvr: &'s str) -> Option<&'s str> {
     let text = |notice: Notice<'s>| if let Notice::Note(text) = notice { Some(text) } else { None };
     let notes = Notice::all(srvr).filter_map(text).collect_vec();
-    let has_notes = release.split('.').map_while(|number| number.parse::<u32>().ok()).ge(FIRST_VERSION_WITH_NOTE);
     let weak = notes.iter().copied().find_map(NotDurable::parse).map(|note| note.0);
-    weak.or((has_notes && notes.is_empty()).then_some(ALWAYS))
+    weak.or(notes.is_empty().then_some(ALWAYS))
 }
 
 /// Queries the servers, and returns the [`warning`] for the voters that respond.
@@ -61,11 +58,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_server_is_durable_only_if_it_would_have_a_note_and_has_none() {
+    fn a_server_is_durable_only_if_it_has_no_note() {
         let weak = format!("Note: other\n{}\n", Notice::Note(&NotDurable("os").to_string()));
-        assert_eq!(from_notes("0.6.0", &weak), Some("os"));
-        assert_eq!(from_notes("0.6.0", "Mode: leader\n"), Some(ALWAYS));
-        assert_eq!(from_notes("0.5.0", "Mode: leader\n"), None);
-        assert_eq!(from_notes("0.10.0", "Note: writes are not fsynced\n"), None);
+        assert_eq!(from_notes(&weak), Some("os"));
+        assert_eq!(from_notes("Mode: leader\n"), Some(ALWAYS));
+        assert_eq!(from_notes("Note: writes are not fsynced\n"), None);
     }
 }

@@ -16,8 +16,7 @@ pub struct Interval {
     pub to: Nanos,
     /// Replies that arrived in the interval, including errors. Pings count only where they are recorded.
     pub completed: u64,
-    /// Those of them that have an error code. Load generators of earlier releases do not send this.
-    #[serde(default)]
+    /// Those of them that have an error code.
     pub failed: u64,
     /// Watch events that arrived in the interval.
     pub events: u64,

@@ -14,7 +14,6 @@ use toml::{Table, Value};
 
 /// An entry of a file, or a value of `--variant`, before its matrix is expanded.
 #[derive(Debug, Default, Deserialize)]
-#[serde(expecting = "struct VariantFile")] // Keeps the released error message.
 pub struct VariantEntry {
     name: String,
     #[serde(default)]
