@@ -89,9 +89,8 @@ def test_reload_fails_only_if_the_server_could_not_reload(host: Host, package: P
 
 def test_an_upgrade_keeps_the_service_its_alias_and_its_configuration(host: Host, package: Path, old_package: Path) -> None:
     install(host, old_package)
-    # The first package of 0.2.0 has done both by itself. With later ones, the manual says to.
     alias = "/etc/systemd/system/zookeeper.service"
-    host.run(f"test -e {alias} || ln -s /lib/systemd/system/ringkeeper.service {alias}")
+    host.run(f"ln -s /lib/systemd/system/ringkeeper.service {alias}")
     host.run("systemctl daemon-reload; systemctl enable --now ringkeeper")
     host.run(f"ringkeeper cli create /kept; echo snapCount=5000 >>{CONFIGURATION}; rm /etc/default/ringkeeper")
     running = host.unit("MainPID")

@@ -53,11 +53,9 @@ def restarts(output: str) -> list[str]:
 
 
 def install_stopped(cluster: dict[str, Host], package: Path) -> None:
-    """The first package of 0.2.0 starts a standalone server, whose data must go before the first start as an ensemble."""
     for name in SERVERS:
         cluster[name].write("old.deb", package.read_bytes())
-        cluster[name].run("dpkg --install old.deb; systemctl stop ringkeeper; rm -rf /var/lib/ringkeeper/*")
-        cluster[name].run("chown ringkeeper: /var/lib/ringkeeper")
+        cluster[name].run("dpkg --install old.deb")
 
 
 def programs(cluster: dict[str, Host]) -> set[str]:

@@ -106,9 +106,7 @@ def read_tree(server: Server) -> dict[str, Served]:
 
 
 def last_zxid(server: Server) -> int:
-    found = json.loads(ringkeeper("log", "check", "--json", server.config))
-    # Older builds, with which a failure may have to be compared, print only `last`.
-    return int(found.get("zxid") or found["last"], 16)
+    return int(json.loads(ringkeeper("log", "check", "--json", server.config))["zxid"], 16)
 
 
 def ringkeeper(*arguments: str | pathlib.Path) -> str:

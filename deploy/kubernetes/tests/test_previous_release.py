@@ -1,4 +1,4 @@
-"""Installations of earlier releases keep their data, volumes and values."""
+"""Installations of the last release keep their data, volumes and values."""
 
 import json
 
@@ -10,21 +10,16 @@ from harness.manual import Manual
 from harness.release import CHART, Release
 from launcher.system import ROOT
 
-COMMIT = "dc3f096"
-LATEST_COMMIT = "b9530fb0"
-
-
-def files_of(release: Release, commit: str) -> str:
-    """A directory with the files of a release."""
-    if release.sh(f"git -C {ROOT} cat-file -e {commit}", check=False, quiet=True).status != 0:
-        pytest.skip(f"this checkout lacks commit {commit}")
-    release.sh(f"mkdir released; git -C {ROOT} archive {commit} deploy | tar -x -C released")
-    return "released"
+COMMIT = "b9530fb0"
 
 
 @pytest.fixture
 def released(release: Release) -> str:
-    return files_of(release, COMMIT)
+    """A directory with the files of the last release."""
+    if release.sh(f"git -C {ROOT} cat-file -e {COMMIT}", check=False, quiet=True).status != 0:
+        pytest.skip(f"this checkout lacks commit {COMMIT}")
+    release.sh(f"mkdir released; git -C {ROOT} archive {COMMIT} deploy | tar -x -C released")
+    return "released"
 
 
 @pytest.mark.parametrize("reconfig", [False, True], ids=["static", "reconfig"])
@@ -45,13 +40,12 @@ def test_chart(manual: Manual, release: Release, load: LoadFactory, released: st
     release.sh("kubectl create job old --from=cronjob/zookeeper-backup; kubectl wait job/old --for=condition=Complete --timeout=3m")
     claims = release.sh("kubectl get pvc --output=jsonpath='{..uid}'")
     with load():
-        tag = f"image.tag={CURRENT_TAG}"
-        manual.run("Upgrade", replace={tag: f"{tag} --set readinessProbe.initialDelaySeconds=35"})
+        manual.run("Upgrade")
         release.wait_for_rollout()
     assert CURRENT_TAG in release.exec(1, "ringkeeper --version") and "kept" in release.cli("ls /")
     assert release.sh("kubectl get pvc --output=jsonpath='{..uid}'") == claims
     values = json.loads(release.sh("helm get values zookeeper --output=json").stdout)
-    del values["image"]["tag"], values["readinessProbe"]
+    del values["image"]["tag"]
     assert values == release.values
     release.sh("kubectl create job new --from=cronjob/zookeeper-backup; kubectl wait job/new --for=condition=Complete --timeout=3m")
     if reconfig:
@@ -59,7 +53,9 @@ def test_chart(manual: Manual, release: Release, load: LoadFactory, released: st
         assert release.voters() == [1, 2, 3, 4, 5]
 
 
-def test_upgrade_and_rollback_without_a_plaintext_port(manual: Manual, release: Release, load: LoadFactory, released_tag: str) -> None:
+def test_upgrade_and_rollback_without_a_plaintext_port(
+    manual: Manual, release: Release, load: LoadFactory, released: str, released_tag: str
+) -> None:
     def assert_closed() -> None:
         assert release.voters() == sorted(release.pods())
         for server in release.pods():
@@ -70,7 +66,7 @@ def test_upgrade_and_rollback_without_a_plaintext_port(manual: Manual, release: 
     image = {"registry": REGISTRY, "tag": released_tag}
     release.add_values({"image": image, "config": {"reconfigEnabled": True}, "service": {"disableBaseClientPort": True}})
     values = f"--values my-values.yaml --values {manual.save('TLS', 'tls.yaml')}"
-    release.helm(f"install zookeeper {files_of(release, LATEST_COMMIT)}/{CHART} {values}", check=True, wait=True)
+    release.helm(f"install zookeeper {released}/{CHART} {values}", check=True, wait=True)
     with load(tls=tls):
         before = release.pod_uids()
         release.upgrade()

@@ -25,7 +25,7 @@ def test_fewer_servers_are_rejected_or_become_the_members(release: Release) -> N
     assert_failed(release.install(check=False), "belong to an ensemble of the servers 1-5")
     assert_failed(release.install(f"{reconfig} --set replicaCount=1", check=False), "belong to an ensemble of the servers 1-5")
 
-    # Chart 0.1.0 left no record.
+    # An installation that failed its check leaves no record.
     release.sh("kubectl delete configmap zookeeper-members")
     assert_failed(release.install("--set replicaCount=2", check=False), "zookeeper-check")
     assert "The servers have no leader" in release.sh("kubectl logs job/zookeeper-check")

@@ -57,7 +57,7 @@ pub struct Server<S> {
     pub members: String,
     /// Environment variables for its start.
     pub environment: Vec<(&'static str, PathBuf)>,
-    /// For its next start. It has no effect on an earlier release, which has other defaults.
+    /// For its next start. It has no effect on the last release, which has other defaults.
     pub large_host: Option<LargeHost>,
     /// `Some` while it runs as on a large host.
     idle_connections: Option<IdleConnections>,

@@ -9,7 +9,7 @@ that has just restarted. */}}
 {{- $hook := .Release.IsInstall | ternary "post-install" "post-upgrade" }}
 {{- $checks = append $checks (dict "hook" $hook "function" "after_install" "timeout" 120) }}
 {{- else if and (not $reconfig) .Values.persistence.enabled (include "ringkeeper.running" . | fromJson) (not (include "ringkeeper.recorded" .)) }}
-{{- /* There is no record after chart 0.1.0, or if the installation failed its check. */}}
+{{- /* There is no record if the installation failed its check. */}}
 {{- $checks = append $checks (dict "hook" "pre-upgrade" "function" "before_upgrade" "timeout" 0) }}
 {{- end }}
 {{- range $checks }}

@@ -9,7 +9,7 @@ CURRENT_TAG = re.findall(r"^appVersion: (\S+)$", (ROOT / "deploy/helm/ringkeeper
 # The same binary as CURRENT_TAG. Changing the tag is enough to restart the pods.
 NEXT_TAG = f"{CURRENT_TAG}-next"
 # The binary of --released-binary.
-RELEASED_TAG = "0.1.0"
+RELEASED_TAG = "0.6.0"
 
 
 def names(*tags: str) -> list[str]:

@@ -1,8 +1,4 @@
-"""Queries servers with `ringkeeper status`, using the ports and the stores of this host's server.
-
-Before an upgrade and after a downgrade, the installed program may be 0.2.0-2c486a78. That takes no stores from a
-zoo.cfg, and discovers no members over TLS, so this uses only `--only` and `--client-configuration`.
-"""
+"""Queries servers with `ringkeeper status`, using the ports and the stores of this host's server."""
 
 from __future__ import annotations
 
