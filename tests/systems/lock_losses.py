@@ -14,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from clients import PROGRAMS
-from lock_workers import EXAMPLES, GRANTED_TIMEOUT, LEASE, begin_work, start_workers
+from lock_workers import EXAMPLES, GRANTED_TIMEOUT, begin_work, start_workers
 from proxy import Proxy
 from system import BINARY, REPOSITORY, Server, free_port, wait_until
 
@@ -163,8 +163,6 @@ def run(directory: Path, version: str) -> None:
     with ThreadPoolExecutor(3) as pool:
         tasks = [pool.submit(play, action, RECIPES) for action in (delete_znodes, restore, close_sessions, *SHORT_TIMEOUTS)]
         tasks += [pool.submit(play, action, {"kazoo": [""], "go": [""]}, GRANTED_TIMEOUT) for action in SHORT_TIMEOUTS]
-        tasks += [pool.submit(play, delete_znodes, RECIPES, LEASE)]
-        tasks += [pool.submit(play, overlaps_after_a_lowered_timeout, {"curator": ["mutex"]}, LEASE)]
         tasks += [pool.submit(check_unknown_timeout, directory / "unknown_timeout")]
         for task in tasks:
             task.result()

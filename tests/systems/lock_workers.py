@@ -18,9 +18,8 @@ OMISSIONS = {
     ("kazoo", "deadline"): ("* 4 / 5", "* 1000"),
     ("go", "deadline"): ("*4/5", "*1000"),
 }
-# As omitted parts, these select the examples of releases 0.5.0 and 0.6.0.
-LEASE, GRANTED_TIMEOUT = "lease", "granted-timeout"
-COMMITS_WITHOUT = {LEASE: "fd10e7ea", GRANTED_TIMEOUT: "b9530fb0"}
+# As an omitted part, this selects the examples of the last release, which assume that the server grants the requested timeout.
+GRANTED_TIMEOUT, COMMIT_WITHOUT_GRANTED_TIMEOUT = "granted-timeout", "b9530fb0"
 JAVA_IMPORTS = ["java.io", "org.apache.zookeeper", "org.apache.curator.framework", "org.apache.curator.framework.state", "org.apache.curator.retry"]
 
 
@@ -33,14 +32,14 @@ def replace_once(text: str, old: str, new: str) -> str:
     return text.replace(old, new)
 
 
-def java_settings(has_lease: bool) -> str:
+def java_settings() -> str:
     caller, settings, handles, grace_period = guide_blocks("java")
     # With the tracker, the servers' own addresses would lead around the proxies.
     settings = replace_once(settings, '("zk1:2181,zk2:2181,zk3:2181")', "(hosts).ensembleTracker(false)")
-    additions = {"connect": handles, "withGrace": handles + grace_period, "ofRelease040": grace_period}
+    additions = {"connect": handles, "withGrace": handles + grace_period}
     bodies = {name: replace_once(settings, ".build()", f"{lines}.build()") for name, lines in additions.items()}
     methods = "".join(f"static CuratorFramework {name}(String hosts) {{\n{body}return client;\n}}\n" for name, body in bodies.items())
-    methods += f"static void caller(CuratorFramework client, String path, LockWorkers.Job job) throws Exception {{\n{caller * has_lease}}}\n"
+    methods += f"static void caller(CuratorFramework client, String path, LockWorkers.Job job) throws Exception {{\n{caller}}}\n"
     methods = methods.replace('"/locks/job"', "path")
     return "".join(f"import {package}.*;\n" for package in JAVA_IMPORTS) + f"class GuideSettings {{\n{methods}}}\n"
 
@@ -56,15 +55,15 @@ def start_workers(directory: Path, library: str, omitted: str | None, curator_ve
     directory.mkdir()
     file = f"docs/examples/{EXAMPLES[library]}"
     example = (REPOSITORY / file).read_text()
-    if omitted in COMMITS_WITHOUT:
-        example = subprocess.check_output(["git", "show", f"{COMMITS_WITHOUT[omitted]}:{file}"], cwd=REPOSITORY, text=True)
+    if omitted == GRANTED_TIMEOUT:
+        example = subprocess.check_output(["git", "show", f"{COMMIT_WITHOUT_GRANTED_TIMEOUT}:{file}"], cwd=REPOSITORY, text=True)
     elif omitted:
         example = replace_once(example, *OMISSIONS[library, omitted])
     (directory / EXAMPLES[library]).write_text(example)
     output = directory / "output.txt"
     if library == "curator":
         jars = class_path(f"org.apache.curator:curator-recipes:{curator_version}", "org.apache.zookeeper:zookeeper:3.9.4")
-        (directory / "GuideSettings.java").write_text(java_settings(omitted != LEASE))
+        (directory / "GuideSettings.java").write_text(java_settings())
         shutil.copy(REPOSITORY / "tests/java/locks/LockWorkers.java", directory)
         subprocess.run(["javac", "-nowarn", "-cp", jars, *directory.glob("*.java")], check=True)
         if not omitted:

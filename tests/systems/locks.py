@@ -49,7 +49,7 @@ class Group:
     @property
     def is_control(self) -> bool:
         """Controls must overlap, which shows that the faults can defeat a weaker rule."""
-        return bool(self.omitted) or "0.4.0" in self.options
+        return bool(self.omitted)
 
 
 GROUPS = [
@@ -66,8 +66,6 @@ GROUPS = [
     Group("go"),
     Group("go", "slow"),
     Group("go", "one-address"),
-    Group("curator", "mutex grace 0.4.0"),
-    Group("curator", "latch grace watcher 0.4.0"),
     Group("curator", "mutex", "owner-check"),
     Group("curator", "mutex", "deadline"),
     Group("kazoo", "", "deadline"),
@@ -131,14 +129,14 @@ def start_programs(directory: Path, version: str, cluster: Cluster, history: His
     workers = collections.defaultdict(list)
     for (lock, group), site in itertools.product(history.locks.items(), SITES):
         hosts = cluster.hosts(site, "one-address" in group.options)
-        workers[group.library, group.omitted, group.is_control].append(f"{lock} {site} {hosts} {' '.join(group.options.split())}")
+        workers[group.library, group.omitted].append(f"{lock} {site} {hosts} {' '.join(group.options.split())}")
     programs = []
-    for (library, omitted, is_control), arguments in workers.items():
-        name = f"{library}-without-{omitted}" if omitted else library + "-0.4.0" * is_control
+    for (library, omitted), arguments in workers.items():
+        name = f"{library}-without-{omitted}" if omitted else library
         program = start_workers(directory / name, library, omitted, version, [str(history.path), *arguments])
         cleanup.callback(program.kill)
         begin_work([program])
-        programs += [program] * (not is_control)
+        programs += [program] * (not omitted)
     return programs
 
 
@@ -146,8 +144,7 @@ def plan(cluster: Cluster, history: History, rng: random.Random) -> Iterator[tup
     """Yields faults with their lengths, and pauses between them, until every kind has run and all goals are met."""
     # Each control needs one of these, and a holder whose term happens to outlast it.
     needed = {
-        (cluster.partition_clients, LONG_FAULT_SECONDS): lambda group: group.omitted == "deadline" or "watcher" in group.options,
-        (cluster.reject_clients, 4): lambda group: "mutex grace" in group.options,
+        (cluster.partition_clients, LONG_FAULT_SECONDS): lambda group: group.omitted == "deadline",
         (cluster.crash_all_servers, 18): lambda group: group.omitted == "owner-check",
     }
     for fault, is_for in needed.items():

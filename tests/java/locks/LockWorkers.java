@@ -3,22 +3,15 @@ import java.io.IOException;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.Executors;
-import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
-import java.util.concurrent.atomic.AtomicInteger;
 import org.apache.curator.framework.CuratorFramework;
 import org.apache.curator.framework.api.CuratorWatcher;
-import org.apache.curator.framework.recipes.leader.LeaderLatch;
 import org.apache.curator.framework.recipes.leader.LeaderSelector;
-import org.apache.curator.framework.recipes.locks.InterProcessMutex;
-import org.apache.curator.framework.state.ConnectionState;
 import org.apache.zookeeper.WatchedEvent;
 
 /** Curator's workers of the lock test. tests/systems/locks.py describes their arguments and events. */
 public final class LockWorkers {
-    private static final ScheduledExecutorService TIMER = Executors.newSingleThreadScheduledExecutor();
     private static FileOutputStream events;
     private static volatile boolean isFinishing;
 
@@ -62,7 +55,6 @@ public final class LockWorkers {
         final String name;
         final List<String> options;
         final CuratorFramework client;
-        final AtomicInteger sessionsLost = new AtomicInteger();
         volatile Long termEnd;
         volatile boolean isFinished;
 
@@ -70,14 +62,8 @@ public final class LockWorkers {
             path = fields[0];
             name = fields[1];
             options = List.of(fields).subList(3, fields.length);
-            CuratorFramework root = options.contains("0.4.0") ? GuideSettings.ofRelease040(fields[2])
-                    : options.contains("grace") ? GuideSettings.withGrace(fields[2]) : GuideSettings.connect(fields[2]);
+            CuratorFramework root = options.contains("grace") ? GuideSettings.withGrace(fields[2]) : GuideSettings.connect(fields[2]);
             client = options.contains("namespace") ? root.usingNamespace("app") : root;
-            client.getConnectionStateListenable().addListener((client, state) -> {
-                if (state == ConnectionState.LOST) {
-                    sessionsLost.incrementAndGet();
-                }
-            });
             client.blockUntilConnected();
             if (options.contains("watcher")) {
                 // It is called for Disconnected too, and its retries then block the event thread.
@@ -87,9 +73,6 @@ public final class LockWorkers {
                         client.getData().usingWatcher(this).forPath("/zookeeper");
                     }
                 }.process(null);
-            }
-            if (options.contains("0.4.0")) {
-                TIMER.scheduleWithFixedDelay(this::sync, 0, 500, TimeUnit.MILLISECONDS);
             }
         }
 
@@ -106,9 +89,7 @@ public final class LockWorkers {
         }
 
         void holdOnce() throws Exception {
-            if (options.contains("0.4.0")) {
-                holdAsRelease040Advised();
-            } else if (options.contains("guide")) {
+            if (options.contains("guide")) {
                 GuideSettings.caller(client, path, new Job(this));
             } else if (options.contains("mutex")) {
                 SafeLocks.withMutex(client, path, (znode, czxid) -> step(czxid));
@@ -121,33 +102,6 @@ public final class LockWorkers {
                         Thread.sleep(100);
                     }
                 }
-            }
-        }
-
-        /** The holder stops only when Curator notifies it. */
-        void holdAsRelease040Advised() throws Exception {
-            if (options.contains("latch")) {
-                try (LeaderLatch latch = new LeaderLatch(client, path)) {
-                    latch.start();
-                    latch.await();
-                    while (latch.hasLeadership() && step(0)) {}
-                }
-                return;
-            }
-            InterProcessMutex mutex = new InterProcessMutex(client, path);
-            mutex.acquire();
-            try {
-                for (int before = sessionsLost.get(); sessionsLost.get() == before && step(0); ) {}
-            } finally {
-                mutex.release();
-            }
-        }
-
-        void sync() {
-            try {
-                client.sync().forPath("/");
-            } catch (Exception error) {
-                System.err.println(path + " " + name + ": " + error);
             }
         }
 
