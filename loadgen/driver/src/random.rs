@@ -1,5 +1,6 @@
 //! Seeded random numbers: a load generator needs speed and repeatability, not cryptographic strength.
 
+use rand_core::{Infallible, TryRng};
 use ringkeeper_base::rng::SplitMix64;
 
 /// The seeded generator of workloads.
@@ -35,6 +36,24 @@ impl Random {
 
     pub fn fill(&mut self, bytes: &mut [u8]) {
         self.0.fill(bytes);
+    }
+}
+
+/// Lets the distributions of `rand_distr` draw from this generator.
+impl TryRng for Random {
+    type Error = Infallible;
+
+    fn try_next_u32(&mut self) -> Result<u32, Infallible> {
+        Ok((self.bits() >> 32) as u32)
+    }
+
+    fn try_next_u64(&mut self) -> Result<u64, Infallible> {
+        Ok(self.bits())
+    }
+
+    fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Infallible> {
+        self.fill(bytes);
+        Ok(())
     }
 }
 

@@ -1,14 +1,13 @@
 //! Chooses the key of each operation from a uniform, Zipfian or hot-set distribution.
 
 use crate::random::Random;
+use rand_distr::{Distribution as _, Zipf};
 use std::fmt;
 use std::str::FromStr;
 
 /// The exponent that the YCSB benchmark uses.
 const DEFAULT_ZIPF_EXPONENT: f64 = 0.99;
 const GOLDEN_SECTION: f64 = 0.618;
-/// This close to zero, a Taylor series replaces a division by the argument.
-const TAYLOR_THRESHOLD: f64 = 1e-8;
 
 /// Distribution of operations over the keys: uniform; Zipfian, where the key of rank r has the weight 1 / r^exponent;
 /// or a hot set, where a share of the keys gets a share of the operations (both 0 to 1).
@@ -90,7 +89,7 @@ pub struct KeyChooser {
 #[derive(Clone, Debug)]
 enum RankDistribution {
     Uniform,
-    Zipf(Zipf),
+    Zipf(Zipf<f64>),
     Hot { hot_keys: u64, operation_share: f64 },
 }
 
@@ -98,7 +97,9 @@ impl KeyChooser {
     pub fn new(distribution: Distribution, keys: u64) -> KeyChooser {
         let ranks = match distribution {
             Distribution::Uniform => RankDistribution::Uniform,
-            Distribution::Zipfian(exponent) => RankDistribution::Zipf(Zipf::new(keys, exponent)),
+            Distribution::Zipfian(exponent) => RankDistribution::Zipf(
+                Zipf::new(keys as f64, exponent).expect("there is a key, and the exponent is positive"),
+            ),
             Distribution::Hot { keys: share, operations } => RankDistribution::Hot {
                 hot_keys: ((keys as f64 * share).ceil() as u64).clamp(1, keys),
                 operation_share: operations,
@@ -110,7 +111,7 @@ impl KeyChooser {
     pub fn draw(&self, random: &mut Random) -> u64 {
         let rank = match &self.ranks {
             RankDistribution::Uniform => return random.below(self.keys),
-            RankDistribution::Zipf(zipf) => zipf.draw(random) - 1,
+            RankDistribution::Zipf(zipf) => zipf.sample(random) as u64 - 1,
             RankDistribution::Hot { hot_keys, operation_share } => {
                 if random.unit() < *operation_share || *hot_keys == self.keys {
                     random.below(*hot_keys)
@@ -134,73 +135,6 @@ fn stride(keys: u64) -> u64 {
     };
     let near = (keys as f64 * GOLDEN_SECTION) as u64;
     (near..=keys).find(|&step| step > 0 && gcd(step, keys) == 1).unwrap_or(1)
-}
-
-/// Zipf's law, drawn by rejection-inversion (Hörmann and Derflinger, 1996), which needs no table, however many keys
-/// there are.
-#[derive(Clone, Debug)]
-struct Zipf {
-    keys: f64,
-    curve: PowerLaw,
-    /// Bounds of the uniform variable to which the inverse of the integral is applied.
-    low: f64,
-    high: f64,
-    /// A sample this close to its rank is accepted without evaluating the integral.
-    squeeze: f64,
-}
-
-impl Zipf {
-    fn new(keys: u64, exponent: f64) -> Zipf {
-        let (keys, curve) = (keys as f64, PowerLaw { exponent });
-        let low = curve.integral(1.5) - 1.0;
-        let high = curve.integral(keys + 0.5);
-        let squeeze = 2.0 - curve.inverse_integral(curve.integral(2.5) - curve.weight(2.0));
-        Zipf { keys, curve, low, high, squeeze }
-    }
-
-    fn draw(&self, random: &mut Random) -> u64 {
-        loop {
-            let u = self.high + random.unit() * (self.low - self.high);
-            let x = self.curve.inverse_integral(u);
-            let rank = x.round().clamp(1.0, self.keys);
-            if rank - x <= self.squeeze || u >= self.curve.integral(rank + 0.5) - self.curve.weight(rank) {
-                return rank as u64;
-            }
-        }
-    }
-}
-
-/// The weight 1 / x^exponent, as a continuous function of the rank.
-#[derive(Clone, Debug)]
-struct PowerLaw {
-    exponent: f64,
-}
-
-impl PowerLaw {
-    fn weight(&self, x: f64) -> f64 {
-        (-self.exponent * x.ln()).exp()
-    }
-
-    /// Returns the integral of the weight from 1 to x. This form needs no special case for an exponent of 1.
-    fn integral(&self, x: f64) -> f64 {
-        let log = x.ln();
-        exp_m1_over_x((1.0 - self.exponent) * log) * log
-    }
-
-    fn inverse_integral(&self, y: f64) -> f64 {
-        let t = (y * (1.0 - self.exponent)).max(-1.0);
-        (ln_1p_over_x(t) * y).exp()
-    }
-}
-
-/// (e^x - 1) / x
-fn exp_m1_over_x(x: f64) -> f64 {
-    if x.abs() > TAYLOR_THRESHOLD { x.exp_m1() / x } else { 1.0 + x / 2.0 }
-}
-
-/// ln(1 + x) / x
-fn ln_1p_over_x(x: f64) -> f64 {
-    if x.abs() > TAYLOR_THRESHOLD { x.ln_1p() / x } else { 1.0 - x / 2.0 }
 }
 
 #[cfg(test)]
