@@ -8,6 +8,7 @@ use crate::servers::metrics::Fsyncs;
 use crate::units::{bytes, count, duration, exact};
 use loadgen_driver::times::Percentiles;
 use std::fmt::Write as _;
+use textwrap::{Options, WordSplitter};
 
 const PERCENTILES: [&str; 6] = ["p50", "p90", "p99", "p99.9", "p99.99", "max"];
 
@@ -128,13 +129,7 @@ pub fn footer(status: Status, failures: &[String]) -> String {
 /// Breaks a paragraph into lines that fit a terminal. The first line gets `first` as its prefix, the others `rest`.
 pub fn wrap(paragraph: &str, first: &str, rest: &str) -> String {
     const COLUMNS: usize = 100;
-    let (mut text, mut line) = (String::new(), first.to_owned());
-    for word in paragraph.split(' ') {
-        if line.len() > rest.len() && line.chars().count() + word.chars().count() > COLUMNS {
-            text += &(line.trim_end().to_owned() + "\n");
-            line = rest.to_owned();
-        }
-        line += &format!("{word} ");
-    }
-    text + line.trim_end() + "\n"
+    // Flags and paths stay whole, so that they can be copied.
+    let options = Options::new(COLUMNS).break_words(false).word_splitter(WordSplitter::NoHyphenation);
+    textwrap::fill(paragraph, options.initial_indent(first).subsequent_indent(rest)) + "\n"
 }

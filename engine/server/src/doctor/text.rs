@@ -7,6 +7,7 @@ use super::recommend::Recommendation;
 use super::timing::Timing;
 use super::units::{bytes, format_micros};
 use std::fmt::Write as _;
+use textwrap::{Options, WordSplitter};
 
 /// Columns of running text.
 const WIDTH: usize = 110;
@@ -52,18 +53,10 @@ fn format_finding(finding: &Finding) -> String {
 
 /// Breaks text into lines of at most [`WIDTH`] columns. A longer word gets a line of its own.
 fn wrap(text: &str, first_indent: usize, hanging_indent: usize) -> String {
-    let mut out = String::new();
-    let mut line = " ".repeat(first_indent);
-    for word in text.split_whitespace() {
-        let is_empty = line.trim_start().is_empty();
-        if !is_empty && line.chars().count() + 1 + word.chars().count() > WIDTH {
-            out += &(std::mem::replace(&mut line, " ".repeat(hanging_indent)) + "\n");
-        } else if !is_empty {
-            line.push(' ');
-        }
-        line += word;
-    }
-    out + &line + "\n"
+    let (first, hanging) = (" ".repeat(first_indent), " ".repeat(hanging_indent));
+    // Flags and paths stay whole, so that they can be copied.
+    let options = Options::new(WIDTH).break_words(false).word_splitter(WordSplitter::NoHyphenation);
+    textwrap::fill(text, options.initial_indent(&first).subsequent_indent(&hanging)) + "\n"
 }
 
 fn to_sentence(text: &str) -> String {
