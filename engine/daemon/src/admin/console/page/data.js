@@ -4,7 +4,7 @@ import { notifyChange, reported } from "./dialogs.js";
 import { draw, h } from "./dom.js";
 import { nameOf, size } from "./format.js";
 import { change, messageOf, user } from "./server.js";
-import { bytesOf, editable, hexOf, indented, propertiesOf, textOf, toBase64, tokensOf } from "./values.js";
+import { editable, hexOf, indented, propertiesOf, textOf, tokensOf } from "./values.js";
 import { button, callout, card, download, facts, note } from "./widgets.js";
 
 /** @typedef {import("./znode.js").Znode} Znode */
@@ -31,7 +31,7 @@ function highlight(json) {
  * @param {string | null} data
  */
 function decode(data) {
-  const bytes = bytesOf(data ?? "");
+  const bytes = Uint8Array.fromBase64(data ?? "");
   const text = textOf(bytes);
   const json = text === null ? null : indented(text);
   const properties = text === null || json !== null ? null : propertiesOf(text);
@@ -101,7 +101,7 @@ export class DataCard {
     if (fault && !window.confirm(`The data is no longer valid JSON: ${fault}. Save it anyway?`)) {
       return;
     }
-    const saved = toBase64(new TextEncoder().encode(stored));
+    const saved = new TextEncoder().encode(stored).toBase64();
     this.#isSaving = true;
     draw();
     try {

@@ -1,19 +1,5 @@
 // Data of nodes: bytes, and the forms in which people read them.
 
-/** @param {string} base64 */
-export function bytesOf(base64) {
-  return Uint8Array.from(atob(base64), (letter) => letter.charCodeAt(0));
-}
-
-/** @param {Uint8Array} bytes */
-export function toBase64(bytes) {
-  let letters = "";
-  for (let at = 0; at < bytes.length; at += 0x8000) {
-    letters += String.fromCharCode(...bytes.subarray(at, at + 0x8000));
-  }
-  return btoa(letters);
-}
-
 /**
  * Returns the text that the bytes are, or null if they are none: not UTF-8, or with control characters.
  * @param {Uint8Array} bytes

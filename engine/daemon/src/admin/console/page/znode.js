@@ -7,7 +7,6 @@ import { draw, h } from "./dom.js";
 import { addressOf, childOf, count, parentOf, plural, size, time } from "./format.js";
 import { change, isTransient, messageOf, RequestError, read, user } from "./server.js";
 import { confirmDeletion, confirmExport } from "./subtree.js";
-import { toBase64 } from "./values.js";
 import { badge, button, callout, card, facts, linkToSession, note } from "./widgets.js";
 
 /**
@@ -137,7 +136,7 @@ export class ZnodePanel {
         throw new Error("a name cannot contain a slash: select the parent first");
       }
       const path = childOf(this.path, name);
-      await change("create", { path, data: toBase64(new TextEncoder().encode(data)) });
+      await change("create", { path, data: new TextEncoder().encode(data).toBase64() });
       /** @type {Znode | null} */
       const created = await read("node", { path, watchers: "false" }).catch(() => null);
       await this.#goTo(path);
