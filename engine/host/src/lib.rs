@@ -10,5 +10,6 @@ pub mod cgroup;
 pub mod clock;
 pub mod container;
 pub mod date;
+pub mod mountinfo;
 pub mod procfs;
 pub mod scratch;

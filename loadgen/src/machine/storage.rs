@@ -1,6 +1,7 @@
 //! Describes the storage under a directory. This is only informative, so whatever cannot be read is `None`.
 
 use super::sysfs::read_attribute;
+use ringkeeper_host::mountinfo;
 use serde::Serialize;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -66,26 +67,9 @@ impl Disk {
 /// above `dir`.
 fn mount_of(mounts: &str, device: &str, dir: &Path) -> Option<Mount> {
     let dir = fs::canonicalize(dir).ok()?;
-    let on_device = mounts.lines().filter_map(|line| parse_mount(line, device));
-    on_device.filter(|mount| dir.starts_with(&mount.point)).max_by_key(|mount| mount.point.len())
-}
-
-/// Parses a line: numbers, device, root, mount point, options, optional fields, a dash, kind, source, more options.
-/// Returns `None` if the line is malformed or describes another device.
-fn parse_mount(line: &str, device: &str) -> Option<Mount> {
-    let (front, back) = line.split_once(" - ")?;
-    let front: Vec<&str> = front.split(' ').collect();
-    let mut back = back.split(' ');
-    if *front.get(2)? != device {
-        return None;
-    }
-    Some(Mount {
-        // The kernel writes a space as an octal escape.
-        point: front.get(4)?.replace("\\040", " "),
-        file_system: back.next()?.to_owned(),
-        source: back.next()?.to_owned(),
-        options: format!("{},{}", front.get(5)?, back.next().unwrap_or_default()),
-    })
+    let on_device = mountinfo::Mount::parse_all(mounts).filter(|mount| mount.number == device);
+    let mount = on_device.filter(|mount| dir.starts_with(&mount.point)).max_by_key(|mount| mount.point.len())?;
+    Some(Mount { point: mount.point, file_system: mount.kind, options: mount.options.join(","), source: mount.source })
 }
 
 /// Returns the device of a directory as `major:minor`.

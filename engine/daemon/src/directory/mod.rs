@@ -25,7 +25,6 @@ use std::path::Path;
 use std::{fs, io};
 
 pub use diagnosis::io_error_hint;
-pub use mounts::Mount;
 pub use owner::Owner;
 pub(crate) use storage_dirs::StorageDirs;
 pub(crate) use wait::wait_until_usable;

@@ -1,7 +1,7 @@
 //! Finds the physical block devices that hold a file system, through partitions, volumes and arrays.
 
 use super::files::selected_option;
-use ringkeeper_daemon::directory::Mount;
+use ringkeeper_host::mountinfo::Mount;
 use ringkeeper_host::procfs::Files;
 use serde::Serialize;
 

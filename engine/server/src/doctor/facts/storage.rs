@@ -2,7 +2,7 @@
 
 use super::devices::{Device, find_devices};
 use ringkeeper_core::ids::WallMs;
-use ringkeeper_daemon::directory::Mount;
+use ringkeeper_host::mountinfo::Mount;
 use ringkeeper_host::procfs::Files;
 use ringkeeper_host::scratch::private_dir;
 use ringkeeper_txnlog::disk::{Disk, FsDisk, ViewDisk};

@@ -4,8 +4,8 @@ use crate::doctor::Severity;
 use crate::doctor::facts::{Facts, Storage};
 use crate::doctor::finding::CheckResult;
 use crate::doctor::units::bytes;
-use ringkeeper_daemon::directory::Mount;
 use ringkeeper_host::date;
+use ringkeeper_host::mountinfo::Mount;
 use ringkeeper_txnlog::space::RESERVE_SEGMENTS;
 
 /// Alignment of the log's writes, bytes.
