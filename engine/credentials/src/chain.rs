@@ -5,7 +5,7 @@ use crate::certificate::certificate_info;
 use crate::store::{Identity, SUPPORTED_KEYS_HINT, StoreReader};
 use ringkeeper_config::UnusablePath;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::CertificateDer;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SigningKey};
 use std::sync::Arc;
 use x509_parser::certificate::X509Certificate;
@@ -20,6 +20,8 @@ impl StoreReader<'_> {
         warnings: &mut Vec<String>,
     ) -> Result<CertifiedKey, UnusablePath> {
         let Identity { certificates, key } = self.load_identity(warnings)?;
+        // The provider goes by the PEM label, but many Go programs write a SEC1 key under the label of PKCS8.
+        let key = PrivateKeyDer::try_from(key.secret_der().to_vec()).unwrap_or(key);
         let key = provider.key_provider.load_private_key(key);
         let key = key.map_err(|error| {
             self.key_error(format!("contains a key that cannot be used: {error}"), SUPPORTED_KEYS_HINT)

@@ -8,7 +8,6 @@
 mod crl;
 mod crl_store;
 mod der;
-mod ecdsa;
 mod handshake_failure;
 mod name_constraints;
 mod names;

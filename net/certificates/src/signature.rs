@@ -1,14 +1,16 @@
 //! Verifies the signatures of certificates, CRLs and OCSP responses.
 //!
-//! The TLS provider's algorithms do the work, except for RSA-PSS (RFC 4055). For that, `ring` supports only salts of
+//! The TLS provider's algorithms do the work, except for RSA-PSS (RFC 4055). For that, they support only salts of
 //! the digest's length and keys of type RSA, while OpenSSL 3.0 signs with the longest salt.
 
 use super::der::{self, Element};
-use rsa::{BoxedUint, Pss};
+use aws_lc_rs::signature::{
+    RSA_PSS_2048_8192_SHA256, RSA_PSS_2048_8192_SHA384, RSA_PSS_2048_8192_SHA512, RsaPssSaltLength,
+    VerificationAlgorithm,
+};
 use rustls::SignatureScheme;
 use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::SignatureVerificationAlgorithm;
-use sha2::{Digest, Sha256, Sha384, Sha512};
 use std::ops::RangeInclusive;
 use x509_parser::asn1_rs::{Any, FromDer, Oid, oid};
 use x509_parser::oid_registry::{
@@ -16,7 +18,7 @@ use x509_parser::oid_registry::{
 };
 use x509_parser::signature_algorithm::RsaSsaPssParams;
 
-/// Supported sizes of RSA keys, the same as `ring`'s.
+/// Supported sizes of RSA keys, the same as the provider's.
 const RSA_BITS: RangeInclusive<usize> = 2048..=8192;
 const MGF1: Oid<'static> = oid!(1.2.840.113549.1.1.8);
 
@@ -128,41 +130,22 @@ impl<'a> PublicKey<'a> {
                 .is_some_and(|limits| limits.hash == parameters.hash && limits.salt_len <= parameters.salt_len),
             _ => true,
         };
-        if !is_allowed || parameters.salt_len >= signature.len() {
-            return false;
-        }
-        let Some(key) = self.rsa_key() else { return false };
-        let verified = match parameters.hash {
-            Hash::Sha256 => {
-                key.verify(Pss::<Sha256>::new_with_salt(parameters.salt_len), &Sha256::digest(message), signature)
-            }
-            Hash::Sha384 => {
-                key.verify(Pss::<Sha384>::new_with_salt(parameters.salt_len), &Sha384::digest(message), signature)
-            }
-            Hash::Sha512 => {
-                key.verify(Pss::<Sha512>::new_with_salt(parameters.salt_len), &Sha512::digest(message), signature)
-            }
+        let algorithm = match parameters.hash {
+            Hash::Sha256 => &RSA_PSS_2048_8192_SHA256,
+            Hash::Sha384 => &RSA_PSS_2048_8192_SHA384,
+            Hash::Sha512 => &RSA_PSS_2048_8192_SHA512,
         };
-        verified.is_ok()
+        let algorithm = algorithm.copy_with_pss_salt_length(RsaPssSaltLength::Custom(parameters.salt_len));
+        is_allowed && self.rsa_size_in_bits().is_some() && algorithm.verify_sig(self.bits, message, signature).is_ok()
     }
 
-    /// Returns the modulus and the exponent, if this is an RSA key of either type.
-    fn rsa_numbers(&self) -> Option<[&'a [u8]; 2]> {
+    /// Returns the size of the modulus, if this is an RSA key of either type.
+    fn rsa_size_in_bits(&self) -> Option<usize> {
         split_algorithm_id(self.algorithm)
             .filter(|(id, _)| *id == OID_PKCS1_RSAENCRYPTION || *id == OID_PKCS1_RSASSAPSS)?;
-        let [modulus, exponent] = der::split(Element::first(self.bits)?.content, 2)?[..] else { return None };
-        Some([modulus, exponent].map(|number| number.content.strip_prefix(&[0]).unwrap_or(number.content)))
-    }
-
-    /// Returns the size of an RSA key, rounded up to whole bytes as `ring` does.
-    fn rsa_size_in_bits(&self) -> Option<usize> {
-        self.rsa_numbers().map(|[modulus, _]| modulus.len() * 8)
-    }
-
-    fn rsa_key(&self) -> Option<rsa::PublicKey> {
-        let numbers = self.rsa_numbers().filter(|numbers| numbers.iter().all(|number| !number.is_empty()))?;
-        let [modulus, exponent] = numbers.map(BoxedUint::from_be_slice_vartime);
-        rsa::PublicKey::new_with_size_limits(modulus, exponent, RSA_BITS).ok()
+        let [modulus, _exponent] = der::split(Element::first(self.bits)?.content, 2)?[..] else { return None };
+        // DER has a leading zero byte only before a set bit.
+        Some(modulus.content.len() * 8 - modulus.content.first()?.leading_zeros() as usize)
     }
 }
 
@@ -178,7 +161,7 @@ enum Hash {
 pub(super) struct PssParameters {
     hash: Hash,
     /// Length of the salt in bytes.
-    salt_len: usize,
+    salt_len: u16,
 }
 
 impl PssParameters {
@@ -193,6 +176,6 @@ impl PssParameters {
         ];
         let (_, hash) = hashes.into_iter().find(|(known, _)| known == id)?;
         let is_supported = mask.mgf == MGF1 && mask.hash == *id && parameters.trailer_field() == 1;
-        is_supported.then_some(PssParameters { hash, salt_len: parameters.salt_length() as usize })
+        is_supported.then_some(PssParameters { hash, salt_len: parameters.salt_length().try_into().ok()? })
     }
 }
