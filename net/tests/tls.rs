@@ -1,6 +1,7 @@
 //! Trust stores: handshakes of both versions, in which both sides show certificates. The verdicts are those of Java 17
 //! for the same certificates in the same stores, except for expired ones.
 
+use crate::pki::{der, oid, seq};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose as Purpose, IsCa, Issuer,
     KeyPair, KeyUsagePurpose, date_time_ymd,
@@ -10,7 +11,7 @@ use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{ClientConfig, ClientConnection, ServerConfig, ServerConnection, version};
+use rustls::{ClientConfig, ClientConnection, HandshakeKind, NamedGroup, ServerConfig, ServerConnection, version};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -90,17 +91,18 @@ fn is_trusted(who: &Identity, store: &[&CertificateDer<'static>]) -> Result<(), 
 
 type Side<'a> = (&'a Identity, &'a Arc<Trust>);
 
+/// Returns the server's side of the connection. Only the client uses `provider`.
 fn shake_hands(
     version: &'static rustls::SupportedProtocolVersion,
     provider: &Arc<CryptoProvider>,
     server: Side<'_>,
     client: Side<'_>,
-) -> Result<(), String> {
+) -> Result<ServerConnection, String> {
     let certified = |identity: &Identity| {
         let key = provider.key_provider.load_private_key(identity.key.clone_key()).unwrap();
         Arc::new(SingleCertAndKey::from(CertifiedKey::new(identity.chain.clone(), key)))
     };
-    let accept = ServerConfig::builder_with_provider(Arc::clone(provider))
+    let accept = ServerConfig::builder_with_provider(Arc::new(crypto_provider()))
         .with_protocol_versions(&[version])
         .unwrap()
         .with_client_cert_verifier(server.1.client_verifier(true))
@@ -127,7 +129,31 @@ fn shake_hands(
         connect.read_tls(&mut &wire[..]).unwrap();
         connect.process_new_packets().map_err(|why| why.to_string())?;
     }
-    Ok(())
+    Ok(accept)
+}
+
+/// docs/reference/certificates.md states these results.
+#[test]
+fn key_exchange_takes_a_second_hello_only_for_a_preferred_group() {
+    use HandshakeKind::{Full, FullWithHelloRetryRequest as Retried};
+    use NamedGroup::{X25519, X25519MLKEM768, secp256r1, secp384r1};
+    let (who, all) = (self_signed(|_| {}), crypto_provider());
+    let trust = Trust::new(who.chain.clone(), &all).unwrap();
+    // The client sends a key share for its first group.
+    for (supported, chosen, kind) in [
+        (&[X25519MLKEM768, secp384r1, X25519, secp256r1][..], X25519MLKEM768, Full),
+        (&[secp384r1, X25519, secp256r1], secp384r1, Full),
+        (&[X25519, secp256r1], X25519, Full),
+        (&[secp256r1, X25519], secp256r1, Full),
+        (&[secp384r1], secp384r1, Full),
+        (&[X25519, secp256r1, secp384r1], secp384r1, Retried),
+    ] {
+        let group = |name: &NamedGroup| *all.kx_groups.iter().find(|group| group.name() == *name).unwrap();
+        let client = Arc::new(CryptoProvider { kx_groups: supported.iter().map(group).collect(), ..all.clone() });
+        let server = shake_hands(&version::TLS13, &client, (&who, &trust), (&who, &trust)).unwrap();
+        assert_eq!(server.negotiated_key_exchange_group().unwrap().name(), chosen, "{supported:?}");
+        assert_eq!(server.handshake_kind(), Some(kind), "{supported:?}");
+    }
 }
 
 #[test]
@@ -218,6 +244,20 @@ fn version_1_certificates_and_wide_keys_from_a_ca_are_accepted() {
     // One of version 1 may have been an authority: nothing in it could say so.
     let root = of_file(OWN);
     assert_eq!(is_trusted(&issued(&root, |_| {}), &[&root.chain[0]]), Ok(()));
+}
+
+/// Java stores them so.
+#[test]
+fn ecdsa_keys_load_without_their_public_half() {
+    for (curve, len) in [("1.2.840.10045.3.1.7", 32), ("1.3.132.0.34", 48), ("1.3.132.0.35", 66)] {
+        let secret = der(4, &[&vec![1; len]]);
+        let sec1 = seq(&[&[2, 1, 1], &secret, &der(0xa0, &[&oid(curve)])]);
+        let algorithm = seq(&[&oid("1.2.840.10045.2.1"), &oid(curve)]);
+        let pkcs8 = seq(&[&[2, 1, 0], &algorithm, &der(4, &[&seq(&[&[2, 1, 1], &secret])])]);
+        let [first, second] = [PrivateKeyDer::Sec1(sec1.into()), PrivateKeyDer::Pkcs8(pkcs8.into())]
+            .map(|key| crypto_provider().key_provider.load_private_key(key).unwrap().public_key().unwrap().to_vec());
+        assert!(first == second && first.len() > 2 * len, "{curve}");
+    }
 }
 
 #[test]

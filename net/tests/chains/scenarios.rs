@@ -277,6 +277,12 @@ pub(super) fn algorithms() -> Scenarios {
             "RSA of 1024 bits",
             pkcs1(&short, "1.2.840.113549.1.1.11", "-sha256").rejected("UnsupportedSignatureAlgorithm"),
         ),
+        (
+            "RSA of 2047 bits",
+            pkcs1(&generate("RSA -pkeyopt rsa_keygen_bits:2047"), "1.2.840.113549.1.1.11", "-sha256")
+                .rejected("UnsupportedSignatureAlgorithm")
+                .unlike_openssl("it rounds a key's strength up"),
+        ),
         ("RSA-PSS", pss(&rsa, &[32], "32")),
         ("RSA-PSS with the longest salt", pss(&rsa, &[0, 222], "max")),
         ("RSA-PSS with another salt than stated", pss(&rsa, &[32], "max").rejected("BadSignature")),
