@@ -9,8 +9,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-/// Operators name this target in `logging.level`, so it does not follow the module path.
-const LOG_TARGET: &str = "ringkeeper_net::events";
 /// Maximum number of connections accepted, or taken over, per event.
 const MAX_ACCEPTS_PER_EVENT: usize = 64;
 /// The address that is logged for a connection from within this process, which has none.
@@ -34,7 +32,7 @@ impl Sockets {
                     // The listener stays ready. To avoid a busy loop, it leaves the set until a tick puts it back.
                     self.paused_listeners.borrow_mut().push((Instant::now() + EXHAUSTED_PAUSE, token));
                     if let Err(error) = self.readiness.remove(listener.as_fd()) {
-                        tracing::error!(target: LOG_TARGET, %error, "cannot pause accepting");
+                        tracing::error!(%error, "cannot pause accepting");
                     }
                     return;
                 }
@@ -83,10 +81,10 @@ impl Sockets {
         conn.is_counted.set(is_counted);
         conn.framer.borrow_mut().is_internal = !is_counted;
         if is_counted && let Err(error) = conn.limit_kernel_output() {
-            tracing::debug!(target: LOG_TARGET, %peer, %error, "cannot limit the socket's unsent output");
+            tracing::debug!(%peer, %error, "cannot limit the socket's unsent output");
         }
         if let Err(error) = self.readiness.add_connection(conn.fd(), conn.token) {
-            tracing::warn!(target: LOG_TARGET, %peer, %error, "cannot register a connection with epoll: closing it");
+            tracing::warn!(%peer, %error, "cannot register a connection with epoll: closing it");
             return self.remove_connection(&conn);
         }
         if let Some(tls) = tls {

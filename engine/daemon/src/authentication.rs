@@ -9,9 +9,6 @@ use ringkeeper_core::authentication::Authentication;
 use ringkeeper_core::sasl::Sasl;
 use std::sync::Arc;
 
-/// Log filters name this target, so it does not follow the path of the module.
-const LOG_TARGET: &str = "ringkeeper::sasl";
-
 /// The settings that decide how clients prove their identities, but need a restart.
 const FIXED_AT_START: [&Key; 4] = [&keys::DIGEST, &keys::DIGEST_ALGORITHM, &keys::KERBEROS_FILE, &keys::X509_ID_TYPE];
 /// The settings that map Kerberos principals to user names.
@@ -83,10 +80,10 @@ impl Credentials {
         {
             active.replace(&opened);
             *settings = new_settings;
-            tracing::info!(target: LOG_TARGET, "reloaded the server-to-server SASL credentials from the JAAS file");
+            tracing::info!("reloaded the server-to-server SASL credentials from the JAAS file");
         }
         if self.clients.sasl.is_some() && new.clients.sasl.is_none() {
-            tracing::warn!(target: LOG_TARGET, "SASL authentication is disabled for clients");
+            tracing::warn!("SASL authentication is disabled for clients");
         }
         (self.config, self.clients) = (new.config, new.clients);
     }

@@ -21,10 +21,6 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used, reason = "a test may panic"))]
 
-// First, because the other modules use its macros.
-#[macro_use]
-mod log_macros;
-
 mod admin;
 mod admission;
 mod audit;

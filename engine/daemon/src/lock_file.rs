@@ -14,6 +14,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use std::{io, thread};
+use tracing::{debug, warn};
 
 /// Interval while the server is not serving, so that a backup notices promptly when it is.
 const NOT_SERVING_INTERVAL: Duration = Duration::from_millis(200);

@@ -12,6 +12,7 @@ use ringkeeper_txnlog::error::OpenError;
 use ringkeeper_txnlog::recovery::Dirs;
 use std::sync::Arc;
 use std::time::Instant;
+use tracing::{error, info, warn};
 
 /// Loads the newest snapshot and the log after it, and prepares the log for new writes. Blocks the executor: the server
 /// accepts no clients before this is done. Also locks the directories and updates their identity and owner records. A

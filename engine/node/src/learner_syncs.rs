@@ -2,9 +2,6 @@
 
 use ringkeeper_core::zab::{SyncStart, Synchronised};
 
-/// Operators filter by this target, so it does not follow the name of the module.
-const LOG_TARGET: &str = "ringkeeper_node::role_log";
-
 /// Number of learners that were brought up to date, by method.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct SyncCounts {
@@ -39,7 +36,6 @@ impl SyncCounts {
             (false, true) => "log",
         };
         let ms = took.as_millis() as u64;
-        tracing::info!(target: LOG_TARGET, learner = learner.0, method, source, %from, %to, ms,
-            "learner synchronised");
+        tracing::info!(learner = learner.0, method, source, %from, %to, ms, "learner synchronised");
     }
 }

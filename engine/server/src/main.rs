@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    ringkeeper::cli::main()
+    ringkeeper_cli::cli::main()
 }

@@ -1,7 +1,6 @@
 //! The sockets on which this server listens for other servers.
 
 use crate::accept::{Accepted, EXHAUSTED_PAUSE, SocketOptions, Warnings, accept};
-use crate::links::log_target;
 use crate::readiness::{FIRST_LEVEL_TRIGGERED, Readiness};
 use std::cell::RefCell;
 use std::io;
@@ -52,7 +51,7 @@ impl Listeners {
             // The listener stays ready. To avoid a busy loop, it leaves the set for a moment.
             listener.paused_until = Some(Instant::now() + EXHAUSTED_PAUSE);
             if let Err(error) = readiness.remove(listener.socket.as_fd()) {
-                tracing::error!(target: log_target::INBOUND, %error, "cannot pause accepting");
+                tracing::error!(%error, "cannot pause accepting");
             }
         }
         accepted
@@ -68,7 +67,7 @@ impl Listeners {
             if listener.paused_until.is_some_and(|until| until <= now) {
                 let added = readiness.add_level_triggered(listener.socket.as_fd(), listener.token);
                 if let Err(error) = &added {
-                    tracing::debug!(target: log_target::INBOUND, %error, "cannot resume accepting: retrying");
+                    tracing::debug!(%error, "cannot resume accepting: retrying");
                 }
                 // Registering fails while resources are still exhausted, so it is retried after another pause.
                 listener.paused_until = added.is_err().then(|| now + EXHAUSTED_PAUSE);

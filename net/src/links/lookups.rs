@@ -1,6 +1,5 @@
 //! Checks on threads whether host names resolve to an address: the system's resolver may block for many seconds.
 
-use crate::links::log_target;
 use crate::wake::ThreadWaker;
 use crossbeam::queue::SegQueue;
 use std::collections::BTreeMap;
@@ -28,7 +27,7 @@ impl Query {
         let resolve = |name: &String| match (name.as_str(), 0).to_socket_addrs() {
             Ok(addresses) => Some(addresses),
             Err(error) => {
-                tracing::debug!(target: log_target::ADMISSION, ?name, %error, "cannot resolve a peer's host name");
+                tracing::debug!(?name, %error, "cannot resolve a peer's host name");
                 None
             }
         };
@@ -101,7 +100,7 @@ impl Lookups {
         };
         // Spawning fails only for lack of resources. The peer is rejected for now, and will retry.
         if let Err(error) = ringkeeper_runtime::spawn_thread("resolver", work) {
-            tracing::debug!(target: log_target::ADMISSION, %error, "cannot start a resolver thread");
+            tracing::debug!(%error, "cannot start a resolver thread");
             return Lookup::Busy;
         }
         self.running.push(query);

@@ -26,7 +26,7 @@
 //!
 //! | Modules | Job |
 //! |---|---|
-//! | `log_target`, `address`, `config` | settings |
+//! | `address`, `config` | settings |
 //! | `hello`, `rejection`, `envelope`, `tail`, `hints`, `trust_messages` | wire formats |
 //! | `foreign_protocol`, `handshake_error`, `close_reason`, `tls_advice` | errors |
 //! | `identity`, `peer_certificate`, `credentials`, `sasl` | checks of who the other side is |
@@ -56,7 +56,6 @@ mod idle;
 mod inbound;
 mod link;
 mod listeners;
-mod log_target;
 mod lookups;
 mod outbound;
 mod peer;

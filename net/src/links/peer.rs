@@ -5,7 +5,6 @@ use crate::links::close_reason::CloseReason;
 use crate::links::entry::Entry;
 use crate::links::identity::{AcceptedPeer, Origin};
 use crate::links::link::{Link, Stage};
-use crate::links::log_target;
 use crate::links::service::{LinkStats, UpLink};
 use ringkeeper_protocol::ids::ServerId;
 use ringkeeper_protocol::link_rules::ClaimHistory;
@@ -140,8 +139,7 @@ impl Peer {
 
     /// Records a failed attempt at a hinted address.
     pub(crate) fn record_hint_failure(&self, remote: SocketAddr, reason: &dyn fmt::Display, now: Instant) {
-        tracing::debug!(target: log_target::DISCOVERY, server = self.id.0, %remote, %reason,
-            "no link at the address that another server reported");
+        tracing::debug!(server = self.id.0, %remote, %reason, "no link at the address that another server reported");
         self.postpone_hints(now);
     }
 

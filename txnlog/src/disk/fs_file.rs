@@ -10,9 +10,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
-/// Operators name this target in `logging.level`, so it does not follow the name of the module.
-const LOG_TARGET: &str = "ringkeeper_txnlog::disk::fs";
-
 /// Delays before the retries of failed reads; all reads of an open file share these attempts. An I/O error does not
 /// prove corruption, because the storage may be unreachable for a moment.
 const READ_RETRY_DELAYS: [Duration; 4] =
@@ -172,10 +169,7 @@ fn read_fully(
             Ok(n) => filled += n,
             Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
             Err(e) if e.raw_os_error() == Some(libc::EIO) && wait_for_retry() => {
-                tracing::warn!(
-                    target: LOG_TARGET, offset = offset + filled as u64, error = %e,
-                    "read failed, retrying"
-                );
+                tracing::warn!(offset = offset + filled as u64, error = %e, "read failed, retrying");
             }
             Err(e) => return Err(e),
         }

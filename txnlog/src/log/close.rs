@@ -8,9 +8,6 @@ use ringkeeper_protocol::ids::Instant;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Operators name this target in `logging.level`, so it does not follow the name of the module.
-const LOG_TARGET: &str = "ringkeeper_txnlog::log";
-
 /// Closing the log fails after this long without another batch reaching stable storage, plus the time that a slow disk
 /// needs for the unsynced bytes.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(4);
@@ -71,7 +68,6 @@ impl Log {
             if self.is_finished() {
                 if !self.writer.is_idle() {
                     tracing::warn!(
-                        target: LOG_TARGET,
                         "closed the transaction log without the writes that did not fit on the full disk; this server \
                          had not acknowledged them"
                     );
@@ -91,7 +87,7 @@ impl Log {
                     durable: self.writer.stable(),
                 };
                 // The caller may not get to report it: this thread cannot exit while its io_uring workers are blocked.
-                tracing::error!(target: LOG_TARGET, error = %failure, "the transaction log has failed");
+                tracing::error!(error = %failure, "the transaction log has failed");
                 // The device's threads wait for the disk, and dropping the device would wait for them.
                 std::mem::forget(self);
                 return Err(failure);
@@ -112,6 +108,6 @@ fn wake_periodically(completions: &Arc<Completions>) {
         }
     };
     if let Err(error) = ringkeeper_runtime::spawn_thread("log-close", wake) {
-        tracing::warn!(target: LOG_TARGET, %error, "cannot start a thread: closing the log without a timeout");
+        tracing::warn!(%error, "cannot start a thread: closing the log without a timeout");
     }
 }

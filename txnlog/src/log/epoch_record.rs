@@ -14,9 +14,6 @@ use crate::error::LogFailed;
 use ringkeeper_protocol::ids::Instant;
 use std::sync::Arc;
 
-/// Operators name this target in `logging.level`, so it does not follow the name of the module.
-const LOG_TARGET: &str = "ringkeeper_txnlog::log";
-
 /// The saves that are not durable yet. Only one runs at a time; of those requested meanwhile, only the newest is kept.
 #[derive(Debug, Default)]
 pub(super) struct Saving {
@@ -101,7 +98,6 @@ impl Log {
             }
             Err(SaveError::NoSpace(reason)) => {
                 tracing::error!(
-                    target: LOG_TARGET,
                     why = reason,
                     "no disk space for the epoch record: this server cannot follow a new leader until space is \
                      available"

@@ -7,9 +7,6 @@ use crate::snapshot::purge;
 use ringkeeper_protocol::ids::{Instant, Zxid};
 use std::sync::Arc;
 
-/// Operators name this target in `logging.level`, so it does not follow the name of the module.
-const LOG_TARGET: &str = "ringkeeper_txnlog::log::history";
-
 impl Log {
     /// Starts the job that deletes the snapshots that are obsolete now that there is one of `zxid`.
     pub(super) fn start_purge(&mut self, now: Instant, zxid: Zxid) {
@@ -33,10 +30,7 @@ impl Log {
             Ok(()) => self.release_unneeded(),
             // No segments are released either. The purge is retried after the next snapshot.
             Err(error) => {
-                tracing::warn!(
-                    target: LOG_TARGET, %zxid, error,
-                    "cannot remove the files that the snapshot made obsolete"
-                )
+                tracing::warn!(%zxid, error, "cannot remove the files that the snapshot made obsolete")
             }
         }
         self.request_snapshot_if_uncovered(zxid, events);

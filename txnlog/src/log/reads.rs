@@ -8,9 +8,6 @@ use crate::reader::{LogReader, ReadJob, ReadOutcome, ReadTicket};
 use ringkeeper_protocol::ids::Zxid;
 use std::sync::Arc;
 
-/// Operators name this target in `logging.level`, so it does not follow the name of the module.
-const LOG_TARGET: &str = "ringkeeper_txnlog::log";
-
 impl Log {
     /// Reads the transactions directly after `after` that are durable now: about `max_bytes` of them, and at least one
     /// if there is one. [`LogEvent::Read`] follows. `reader` remembers the position, which makes consecutive reads
@@ -55,7 +52,7 @@ impl Log {
         let job = Job::new("read", UNLIMITED_RATE, Box::new(move || reading.step()), Arc::clone(&self.completions));
         if let Err(error) = self.background.start(job) {
             // The caller can still send a snapshot, or ask again.
-            tracing::warn!(target: LOG_TARGET, %error, "starting a thread to read the transaction log");
+            tracing::warn!(%error, "starting a thread to read the transaction log");
             let outcome = ReadOutcome::Gone;
             self.completions.push(Completion::Read { ticket, generation: self.generation, outcome });
         }
@@ -73,10 +70,7 @@ impl Log {
         // The transactions that were read may have been truncated meanwhile.
         let outcome = if generation == self.generation { outcome } else { ReadOutcome::Gone };
         if let ReadOutcome::Corrupt(corruption) = &outcome {
-            tracing::error!(
-                target: LOG_TARGET, log = self.dirs.log.describe(""), %corruption,
-                "cannot read back the transaction log"
-            );
+            tracing::error!(log = self.dirs.log.describe(""), %corruption, "cannot read back the transaction log");
         }
         events.push(LogEvent::Read { ticket, outcome });
     }

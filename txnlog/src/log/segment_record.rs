@@ -6,9 +6,6 @@ use crate::driver::Completion;
 use crate::inventory::{self, RecordedSegment, RecordedStop};
 use std::sync::Arc;
 
-/// Operators name this target in `logging.level`, so it does not follow the name of the module.
-const LOG_TARGET: &str = "ringkeeper_txnlog::log::files";
-
 #[derive(Debug)]
 pub(super) struct SegmentRecord {
     /// The newest segments that the log has written to, oldest first.
@@ -44,7 +41,7 @@ impl Log {
         let job = Job::once("segments", Arc::clone(&self.completions), move || {
             // The record only helps to detect deleted files, so this failure loses no data.
             if let Err(error) = inventory::save(&*disk, &segments, stop) {
-                tracing::debug!(target: LOG_TARGET, %error, "cannot write the list of transaction log segments");
+                tracing::debug!(%error, "cannot write the list of transaction log segments");
             }
             Completion::Recorded
         });

@@ -16,9 +16,6 @@ use crate::segment::write_zeros;
 use crate::snapshot;
 use ringkeeper_protocol::ids::{Standing, Zxid};
 
-/// Operators name this target in `logging.level`, so it does not follow the name of the module.
-const LOG_TARGET: &str = "ringkeeper_txnlog::recovery::damage";
-
 /// Corruption in the middle of the log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CorruptRange {
@@ -96,9 +93,9 @@ impl Recovery {
         self.check_base_remains(&range)?;
         let intact_range =
             range.next_intact.map_or("nothing".into(), |(after, through)| format!("after {after} to {through}"));
-        tracing::error!(target: LOG_TARGET,
-            file = range.corruption.file, offset = range.corruption.offset, damage = %range.corruption,
-            %good_through, intact_behind = intact_range,
+        tracing::error!(
+            file = range.corruption.file, offset = range.corruption.offset, damage = %range.corruption, %good_through,
+            intact_behind = intact_range,
             "the transaction log is corrupt: discarding everything after the last valid transaction, to fetch it \
              again from the other servers"
         );

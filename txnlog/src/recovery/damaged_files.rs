@@ -7,9 +7,6 @@ use crate::error::{IoContext, OpenError};
 use crate::fsync::sync_dir;
 use std::collections::BTreeSet;
 
-/// Operators name this target in `logging.level`, so it does not follow the name of the module.
-const LOG_TARGET: &str = "ringkeeper_txnlog::recovery::damage";
-
 /// Durably renames each file to `NAME.damaged`, or to `NAME.2.damaged` and so on if that exists.
 pub(super) fn move_aside<'n>(
     disk: &dyn Disk,
@@ -27,7 +24,7 @@ pub(super) fn move_aside<'n>(
             }
             aside = format!("{name}.{n}.damaged");
         }
-        tracing::warn!(target: LOG_TARGET, file = disk.describe(name), aside, "file moved aside");
+        tracing::warn!(file = disk.describe(name), aside, "file moved aside");
         disk.rename(name, &aside).context(|| format!("renaming {}", disk.describe(name)))?;
         renamed = true;
     }
@@ -61,10 +58,7 @@ pub(super) fn move_all_aside(
 /// Deletes a file that would otherwise be moved aside, durably.
 pub(super) fn delete_redundant(disk: &dyn Disk, name: &str) -> Result<(), OpenError> {
     let file = disk.describe(name);
-    tracing::warn!(
-        target: LOG_TARGET, file,
-        "file deleted instead of moved aside, to save disk space; it is not the only copy"
-    );
+    tracing::warn!(file, "file deleted instead of moved aside, to save disk space; it is not the only copy");
     disk.remove(name).and_then(|()| disk.sync_dir()).context(|| format!("removing {file}"))
 }
 

@@ -10,9 +10,6 @@ use crate::inventory;
 use crate::snapshot::snapshot_zxid;
 use ringkeeper_protocol::ids::{Epoch, Standing};
 
-/// Operators name this target in `logging.level`, so it does not follow the name of the module.
-const LOG_TARGET: &str = "ringkeeper_txnlog::recovery::damage";
-
 /// Resets the server to an empty state and marks it `Standing::LostData`, so that it cannot vote until it has caught
 /// up. The accepted epoch is kept: that of the epoch record or, if the record is corrupt, that of its copy, if any.
 ///
@@ -49,7 +46,7 @@ pub fn start_over(dirs: &Dirs) -> Result<Epochs, OpenError> {
         delete_old_damaged_files(dirs)?;
     }
     if let Some(corruption) = record_corruption {
-        tracing::error!(target: LOG_TARGET, %corruption, "the epoch record is corrupt: moving it aside");
+        tracing::error!(%corruption, "the epoch record is corrupt: moving it aside");
         move_aside(&**data, [EPOCHS], bug)?;
     }
     // The current epoch describes the history, so it is reset with it.
@@ -60,7 +57,7 @@ pub fn start_over(dirs: &Dirs) -> Result<Epochs, OpenError> {
     let is_repeated = before.standing == Standing::LostData && before.current == Epoch(0);
     move_all_aside(&**data, |name| snapshot_zxid(name).is_some(), is_repeated)?;
     move_all_aside(&**log, |name| segment_sequence(name).is_some(), is_repeated)?;
-    tracing::error!(target: LOG_TARGET,
+    tracing::error!(
         accepted = epochs.accepted.0,
         "this server starts again without data, and is no longer a member of its ensemble"
     );

@@ -7,9 +7,6 @@ use ringkeeper_base::workers::Workers;
 use std::io;
 use std::sync::Arc;
 
-/// Operators name this target in `logging.level`, so it does not follow the name of the module.
-const LOG_TARGET: &str = "ringkeeper_txnlog::recovery::scan";
-
 /// A segment file under its final name, with a valid header.
 pub(crate) struct Segment {
     pub(crate) name: String,
@@ -202,7 +199,6 @@ pub(super) fn open_segments(
         };
         if let Some(fault) = &segment.header_fault {
             tracing::warn!(
-                target: LOG_TARGET,
                 file = disk.describe(&segment.name),
                 cause = fault.description,
                 "the header of this transaction log file is corrupt, unreadable or does not match the file"

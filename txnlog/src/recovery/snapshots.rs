@@ -9,9 +9,6 @@ use ringkeeper_base::progress::Stage;
 use ringkeeper_base::workers::Workers;
 use ringkeeper_protocol::ids::Zxid;
 
-/// Operators name this target in `logging.level`, so it does not follow the name of the module.
-const LOG_TARGET: &str = "ringkeeper_txnlog::recovery";
-
 /// A snapshot file under its final name.
 pub(crate) struct Candidate {
     pub(crate) name: String,
@@ -84,7 +81,7 @@ impl Recovery {
                 }
                 Err(UnusableSnapshot::Corrupt(e)) => {
                     tracing::warn!(
-                        target: LOG_TARGET, snapshot = %candidate.name, error = %e,
+                        snapshot = %candidate.name, error = %e,
                         "snapshot cannot be used, trying an older one"
                     );
                     outcome.summary.unusable_snapshots.push(format!("{}: {e}", candidate.name));
@@ -93,7 +90,7 @@ impl Recovery {
                 Err(UnusableSnapshot::Unreadable(read_error)) => {
                     let e = OpenError::from(read_error.clone());
                     tracing::warn!(
-                        target: LOG_TARGET, snapshot = %candidate.name, error = %e,
+                        snapshot = %candidate.name, error = %e,
                         "snapshot cannot be read, trying an older one"
                     );
                     outcome.summary.unusable_snapshots.push(format!("{}: {e}", candidate.name));

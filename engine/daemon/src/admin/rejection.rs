@@ -7,9 +7,6 @@ use super::http::{Response, Status};
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 
-/// Log filters name this target, so it does not follow the path of the module.
-const LOG_TARGET: &str = "ringkeeper::admin::context";
-
 /// Error response to the console or to a command that reads or replaces all data, with a message for the user.
 #[derive(Debug)]
 pub(super) struct Rejection {
@@ -25,7 +22,7 @@ impl Rejection {
 
     /// Logs the rejection, and converts it to the response of the command `name`.
     pub(super) fn log_and_respond(self, name: &str, caller: &Caller) -> Response {
-        tracing::warn!(target: LOG_TARGET, peer = %caller.addr, error = self.reason, "admin command {name} failed");
+        tracing::warn!(peer = %caller.addr, error = self.reason, "admin command {name} failed");
         let headers = self.header.into_iter().collect();
         Response { headers, ..command_io::response(name, self.status, Some(self.reason), Value::Null) }
     }

@@ -7,15 +7,11 @@ use super::snapshot::{SnapshotFile, take_snapshot};
 use crate::internal_session::{InternalSession, InternalSessionError};
 use ringkeeper_status::Needs;
 
-/// Log filters name this target, so it does not follow the path of the module.
-const LOG_TARGET: &str = "ringkeeper::admin::takeover";
-
 /// Permanently stops the service of the whole ensemble, so that ZooKeeper can continue with its data. Also returns `Ok`
 /// if the internal session is lost or cannot be opened: only `has_ended` in the status confirms the stop.
 pub(super) fn stop_service(Call { caller, context, .. }: Call<'_>) -> Result<(), Rejection> {
     if !context.query(Needs::default(), None)?.has_ended {
         tracing::warn!(
-            target: LOG_TARGET,
             peer = %caller.addr,
             "stopping the service permanently: a ZooKeeper ensemble will continue with this data"
         );
@@ -27,7 +23,7 @@ pub(super) fn stop_service(Call { caller, context, .. }: Call<'_>) -> Result<(),
                 return Err(Rejection::new(Status::SERVICE_UNAVAILABLE, format!("{operation}: {code:?}")));
             }
             Err(error @ InternalSessionError::Lost(_)) => {
-                tracing::debug!(target: LOG_TARGET, %error, "the request to stop the service was not confirmed");
+                tracing::debug!(%error, "the request to stop the service was not confirmed");
             }
         }
     }

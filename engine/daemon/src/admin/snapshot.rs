@@ -15,6 +15,7 @@ use ringkeeper_txnlog::snapshot::snapshot_name;
 use serde_json::Value;
 use std::fs::File;
 use std::time::{Duration, Instant};
+use tracing::info;
 
 /// Interval between checks for the new snapshot.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);

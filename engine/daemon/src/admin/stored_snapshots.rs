@@ -10,6 +10,7 @@ use super::transactions::parse_zxid;
 use ringkeeper_core::frontend::AuditOutcome;
 use ringkeeper_offline::{Directories, backup};
 use serde_json::json;
+use tracing::info;
 
 pub(super) fn handle(name: &str, call: Call<'_>, upload: &Upload<'_>) -> Result<Response, Rejection> {
     admit_download(call, upload)?;

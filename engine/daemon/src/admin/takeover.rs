@@ -14,6 +14,7 @@ use crate::takeover::requests::RequestError;
 use ringkeeper_status::Needs;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
+use tracing::info;
 
 /// Maximum size of the body of a vote request.
 const MAX_VOTE_BYTES: u64 = 64 << 10;

@@ -5,9 +5,6 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-/// Log filters name this target, so it does not follow the path of the module.
-const LOG_TARGET: &str = "ringkeeper::admin::snapshot";
-
 /// A directory that is removed on drop. Only its owner can enter it, because its files hold znode data.
 pub(super) struct TempDirectory(PathBuf);
 
@@ -33,10 +30,7 @@ impl TempDirectory {
 impl Drop for TempDirectory {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir_all(&self.0) {
-            tracing::warn!(
-                target: LOG_TARGET, folder = %self.0.display(), %error,
-                "cannot remove a temporary directory"
-            );
+            tracing::warn!(folder = %self.0.display(), %error, "cannot remove a temporary directory");
         }
     }
 }

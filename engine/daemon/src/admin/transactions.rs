@@ -16,9 +16,6 @@ use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// Log filters name this target, so it does not follow the path of the module.
-const LOG_TARGET: &str = "ringkeeper::admin::snapshot";
-
 /// Subdirectory of the data directory that exists only while the response is prepared.
 const TEMP_DIR: &str = "transactions.tmp";
 /// Longest wait for another download to finish reading the log.
@@ -64,11 +61,7 @@ pub(super) fn handle(call: Call<'_>, upload: &Upload<'_>) -> Result<Response, Re
         Body::File(file, file_header.file_length())
     };
     tracing::info!(
-        target: LOG_TARGET,
-        peer = %call.caller.addr,
-        user = call.user_name(),
-        after = %file_header.prev,
-        through = %file_header.last,
+        peer = %call.caller.addr, user = call.user_name(), after = %file_header.prev, through = %file_header.last,
         "transactions sent by the admin server"
     );
     let headers = vec![("last_zxid", file_header.last.to_string()), ensemble_header(file_header.ensemble)];

@@ -5,6 +5,7 @@ use parking_lot::Mutex;
 use ringkeeper_core::acl::{Id, user_name};
 use ringkeeper_core::frontend::{AuditOutcome, AuditRecord};
 use std::time::Instant;
+use tracing::warn;
 
 /// Maximum bytes of the path and of the ACL of a failed request, and of the user names in any record.
 const MAX_FIELD_BYTES: usize = 1 << 10;

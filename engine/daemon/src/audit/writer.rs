@@ -11,9 +11,6 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-/// Log filters name this target, so it does not follow the path of the module.
-const LOG_TARGET: &str = "ringkeeper::audit";
-
 /// Records that arrive within this time are written together, because a wakeup and a write for each would cost more
 /// than the record itself. A crash loses the records that still wait. The file is not fsynced, so a power failure can
 /// lose more.
@@ -118,7 +115,7 @@ impl Writer {
                 .unreported_error
                 .take()
                 .map_or_else(|| "the disk is too slow".to_owned(), |error| error.to_string());
-            tracing::error!(target: LOG_TARGET, lost, "audit log records were dropped: {reason}");
+            tracing::error!(lost, "audit log records were dropped: {reason}");
         }
     }
 }

@@ -11,6 +11,7 @@ use ringkeeper_core::replica::Replica;
 use std::fs;
 use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::path::{Path, PathBuf};
+use tracing::warn;
 
 /// The server entries of this start, and the directory in which they are recorded.
 #[derive(Clone, Debug)]

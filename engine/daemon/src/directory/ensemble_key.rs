@@ -6,6 +6,7 @@ use ringkeeper_core::link_rules::{EnsembleKey, Trust};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::{fs, io};
+use tracing::{info, warn};
 
 const FILE: &str = "ensemble-key";
 

@@ -7,6 +7,7 @@ use ringkeeper_core::replica::Replica;
 use ringkeeper_core::zab::FormerEnsembles;
 use std::path::Path;
 use std::{fs, io};
+use tracing::warn;
 
 const FILE: &str = "former-ensembles";
 

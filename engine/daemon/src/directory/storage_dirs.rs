@@ -14,9 +14,6 @@ use ringkeeper_txnlog::recovery::{Dirs, Ignore, Recovery, Summary, start_over};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-/// Log filters name this target, so it does not follow the path of the module.
-const LOG_TARGET: &str = "ringkeeper::directory::places";
-
 /// What [`INITIALIZE`] becomes with `db.autocreate=false`, so that a restart before the first election needs no step.
 const INITIALIZED: &str = "initialized";
 
@@ -142,7 +139,6 @@ impl StorageDirs {
             StartMode::Existing(_) => None,
             StartMode::FromScratch => {
                 tracing::error!(
-                    target: LOG_TARGET,
                     "part of this server's data is permanently lost: it starts with an empty state, and cannot \
                      vote until it has caught up with a leader"
                 );
@@ -154,7 +150,7 @@ impl StorageDirs {
             // Records that matched still do after an interrupted update. The running server reports the full disk, and
             // resumes when space is free.
             Err(error) if is_full(&error) => {
-                tracing::warn!(target: LOG_TARGET, %error, "cannot record this start in the identity files")
+                tracing::warn!(%error, "cannot record this start in the identity files")
             }
             // The error names the file.
             Err(source) => return Err(OpenError::Io { operation: "updating the identity files".to_owned(), source }),

@@ -6,9 +6,6 @@ use ringkeeper_config::{Config, Problems, UnusablePath};
 use sd_notify::NotifyState;
 use std::time::{Duration, Instant};
 
-/// Log filters name this target, so it does not follow the path of the module.
-const LOG_TARGET: &str = "ringkeeper::directory::places";
-
 /// Shortest pause between two checks. A check is quick unless it has to read a whole log.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A pause is at least this many times as long as the check before it.
@@ -32,10 +29,7 @@ pub(crate) fn wait_until_usable(
     loop {
         let message = failure.to_string();
         if last_logged.as_ref().is_none_or(|(at, before)| *before != message || at.elapsed() >= LOG_INTERVAL) {
-            tracing::error!(
-                target: LOG_TARGET,
-                "{message}. The server is waiting, and will start automatically once this is fixed"
-            );
+            tracing::error!("{message}. The server is waiting, and will start automatically once this is fixed");
             // The server keeps waiting even if the process manager cannot be notified.
             let _ = sd_notify::notify(&[NotifyState::Status(&format!("waiting: {message}"))]);
             last_logged = Some((Instant::now(), message));
@@ -43,17 +37,17 @@ pub(crate) fn wait_until_usable(
         match signals.wait(poll_interval) {
             Some(libc::SIGHUP) => match reload() {
                 Ok((reloaded, _)) => config = reloaded,
-                Err(errors) => errors.iter().for_each(|line| tracing::error!(target: LOG_TARGET, "{line}")),
+                Err(errors) => errors.iter().for_each(|line| tracing::error!("{line}")),
             },
             Some(_) => {
-                tracing::info!(target: LOG_TARGET, "stopping");
+                tracing::info!("stopping");
                 return Ok(None);
             }
             None => {}
         }
         let started = Instant::now();
         let Some(remaining) = transient_failure(&config)? else {
-            tracing::info!(target: LOG_TARGET, "transaction log and data found: continuing startup");
+            tracing::info!("transaction log and data found: continuing startup");
             return Ok(Some(config));
         };
         failure = remaining;

@@ -12,9 +12,6 @@ use std::collections::BTreeSet;
 use std::net::TcpListener;
 use std::sync::Arc;
 
-/// Log filters name this target, so it does not follow the path of the module.
-const LOG_TARGET: &str = "ringkeeper::executor::own_ports";
-
 /// The ports in this server's `server.N` entry.
 pub(super) struct AssignedPorts {
     context: Arc<ServerContext>,
@@ -84,12 +81,11 @@ impl AssignedPorts {
         let outcomes = Arc::clone(&self.listen_outcomes);
         listen_in_background(address, ListenOptions::default(), move |address, listener| match listener {
             Ok(listener) => {
-                tracing::info!(target: LOG_TARGET, %address, "listening for peer connections on an additional port");
+                tracing::info!(%address, "listening for peer connections on an additional port");
                 outcomes.push(ListenOutcome::Opened(listener));
             }
             Err(error) => {
                 tracing::error!(
-                    target: LOG_TARGET,
                     %address, %error,
                     "cannot listen on the quorum port that the membership assigns to this server; other servers \
                      may be unable to connect"
@@ -118,7 +114,7 @@ impl AssignedPorts {
             match port {
                 Ok(port) => _ = self.requested_ports.borrow_mut().remove(&port),
                 Err(error) => {
-                    tracing::error!(target: LOG_TARGET, %error, "cannot accept peer connections on the additional port")
+                    tracing::error!(%error, "cannot accept peer connections on the additional port")
                 }
             }
         }

@@ -5,9 +5,6 @@ use ringkeeper_net::{ListenOptions, listen_on_first};
 use std::io;
 use std::net::TcpListener;
 
-/// Log filters name this target, so it does not follow the path of the module.
-const LOG_TARGET: &str = "ringkeeper::executor::own_ports";
-
 /// Opens a listening socket on a thread of its own, and passes it to `on_result`. If the thread cannot be started, the
 /// error is logged, and `on_result` is not called.
 pub(super) fn listen_in_background(
@@ -21,6 +18,6 @@ pub(super) fn listen_in_background(
         on_result(&address, listener);
     };
     if let Err(error) = ringkeeper_runtime::spawn_thread("ports", work) {
-        tracing::error!(target: LOG_TARGET, address = address_text, %error, "cannot start a thread to open the port");
+        tracing::error!(address = address_text, %error, "cannot start a thread to open the port");
     }
 }

@@ -8,9 +8,6 @@ use ringkeeper_net::{ListenOptions, Sockets};
 use std::net::TcpListener;
 use std::sync::Arc;
 
-/// Log filters name this target, so it does not follow the path of the module.
-const LOG_TARGET: &str = "ringkeeper::executor::own_ports";
-
 /// The plaintext client port, and replacements for the client listeners. Other threads open them.
 #[derive(Debug)]
 pub(crate) struct ClientPort {
@@ -70,7 +67,6 @@ impl ClientPort {
                 Ok(listener) if state.assigned_port == Some(address.port) => state.new_listener = Some(listener),
                 Ok(_) => {}
                 Err(error) => tracing::error!(
-                    target: LOG_TARGET,
                     %address, %error,
                     "cannot listen on the client port that the membership assigns to this server; the previous port \
                      stays open"
@@ -95,24 +91,16 @@ impl ClientPort {
         if let Some(listener) = state.new_secure_listener.take_if(|_| sockets.is_accepting())
             && let Err(error) = sockets.replace_secure_listener(listener)
         {
-            tracing::error!(
-                target: LOG_TARGET,
-                %error,
-                "cannot accept TLS clients on the new port; the previous port stays open"
-            );
+            tracing::error!(%error, "cannot accept TLS clients on the new port; the previous port stays open");
         }
         let Some(listener) = state.new_listener.take_if(|_| sockets.plain_port().is_some()) else { return };
         match sockets.replace_plain_listener(listener) {
             Ok(()) => {
                 let former = std::mem::replace(&mut state.current_port, sockets.plain_port());
-                tracing::info!(target: LOG_TARGET, port = state.current_port, former, "client port changed");
+                tracing::info!(port = state.current_port, former, "client port changed");
             }
             Err(error) => {
-                tracing::error!(
-                    target: LOG_TARGET,
-                    %error,
-                    "cannot accept clients on the new port; the previous port stays open"
-                );
+                tracing::error!(%error, "cannot accept clients on the new port; the previous port stays open");
             }
         }
     }

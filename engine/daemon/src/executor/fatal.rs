@@ -3,9 +3,6 @@
 use ringkeeper_config::exit::Status;
 use std::time::Duration;
 
-/// Log filters name this target, so it does not follow the path of the module.
-const LOG_TARGET: &str = "ringkeeper::executor";
-
 /// Time limit for flushing the server log and printing the message and backtrace of a panic.
 const PANIC_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -27,7 +24,7 @@ pub(super) fn abort_on_panic() {
 
 /// Exits at once, without notifying clients or peers: the server's state can no longer be trusted.
 pub(super) fn halt(reason: &str) -> ! {
-    tracing::error!(target: LOG_TARGET, reason, "halted");
+    tracing::error!(reason, "halted");
     crate::logging::flush();
     std::process::exit(Status::Failed.number().into())
 }
@@ -58,7 +55,7 @@ mod tests {
                 std::thread::sleep(std::time::Duration::from_millis(100));
             });
             receiver.recv().unwrap();
-            (0..200).for_each(|number| debug!("{:1000} entry {number}", ""));
+            (0..200).for_each(|number| tracing::debug!("{:1000} entry {number}", ""));
             panic!("broken invariant{}", " ".repeat(100_000));
         }
         let mut child = Command::new(std::env::current_exe().unwrap());

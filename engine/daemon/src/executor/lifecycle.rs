@@ -8,6 +8,7 @@ use crate::reload::STATUS_AT_START;
 use ringkeeper_runtime::sleep;
 use sd_notify::NotifyState;
 use std::time::{Duration, Instant};
+use tracing::{info, warn};
 
 /// Pause between checks whether the replica has established its epoch.
 const EPOCH_POLL_INTERVAL: Duration = Duration::from_millis(1);

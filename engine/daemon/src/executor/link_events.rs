@@ -16,9 +16,6 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// Log filters name this target, so it does not follow the path of the module.
-const LOG_TARGET: &str = "ringkeeper::executor::peer_links";
-
 const _: () =
     assert!(FORMAT_LEVEL == 2, "a new level needs a new version of the link protocol, and a test for it here");
 
@@ -85,11 +82,7 @@ impl LinkService for LinkEvents {
         match peer::decode(head, tail) {
             Ok(message) => self.inputs.borrow_mut().push(Input::Message(peer, message)),
             Err(error) => {
-                tracing::error!(
-                    target: LOG_TARGET,
-                    peer = peer.0, %error,
-                    "disconnecting a peer after a malformed or corrupted message"
-                );
+                tracing::error!(peer = peer.0, %error, "disconnecting a peer after a malformed or corrupted message");
                 self.faulty_peers.borrow_mut().push(peer);
             }
         }

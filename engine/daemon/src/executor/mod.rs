@@ -53,6 +53,7 @@ use ringkeeper_runtime::{Executor, Runtime, Task, spawn_local};
 use std::rc::Rc;
 use std::sync::Arc;
 use stop_request::StopRequest;
+use tracing::info;
 use watchdog::WatchdogThread;
 use worker::Worker;
 

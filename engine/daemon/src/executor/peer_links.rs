@@ -26,6 +26,7 @@ use std::io;
 use std::rc::Rc;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
+use tracing::warn;
 
 /// Interval between two runs of [`Peers::poll_peers`].
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -17,9 +17,6 @@ use ringkeeper_status::Loaded;
 use std::sync::Arc;
 use std::time::Instant;
 
-/// Log filters name this target, so it does not follow the path of the module.
-const LOG_TARGET: &str = "ringkeeper::executor";
-
 /// Result of [`recover_server`].
 pub(super) struct RecoveredServer {
     pub(super) replica: ReplicaLoop,
@@ -89,7 +86,6 @@ fn reconcile_addresses(addresses: &Addresses, replica: &mut Replica, epochs: Epo
     let may_be_copy = (epochs.shared && addresses.have_changed()) || !replica.is_at_home();
     if may_be_copy {
         tracing::warn!(
-            target: LOG_TARGET,
             "the data directory was last used at another address, and keeps its ensemble ID. If this data is a copy, \
              it can be mistaken for the original: give it the server.N entries of a new ensemble, and restart it once \
              with --leave {:016x}; see docs/reference/backups.md#clone-an-ensemble",

@@ -9,9 +9,6 @@ use ringkeeper_status::{Clocks, SlowEntry, named_stages};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Log filters name this target, so it does not follow the path of the module.
-const LOG_TARGET: &str = "ringkeeper::metrics::slow";
-
 /// Number of slow requests that are kept.
 const MAX_ENTRIES: usize = 100;
 /// Slow requests that are logged in each [`RATE_LIMIT_PERIOD`]. Further ones are still kept, and their number is logged
@@ -33,7 +30,7 @@ impl SlowLog {
             let entry = entry_of(request, stages, clocks);
             match self.limit.try_admit(clocks.now) {
                 Some(suppressed) => log(&entry, suppressed),
-                None => tracing::debug!(target: LOG_TARGET, "slow request not logged: log rate limit reached"),
+                None => tracing::debug!("slow request not logged: log rate limit reached"),
             }
             if self.entries.len() == MAX_ENTRIES {
                 self.entries.pop_front();
@@ -68,13 +65,9 @@ fn log(entry: &SlowEntry, suppressed: u32) {
         stages.as_ref().map_or_else(|| "unknown: the request created no transaction".to_owned(), format_stages);
     let path = path.as_deref().unwrap_or("-");
     if suppressed > 0 {
-        tracing::warn!(
-            target: LOG_TARGET,
-            passed_over = suppressed,
-            "some slow requests were not logged: log rate limit reached"
-        );
+        tracing::warn!(passed_over = suppressed, "some slow requests were not logged: log rate limit reached");
     }
-    tracing::warn!(target: LOG_TARGET, ms, op, path, %session, %peer, stages, "slow request");
+    tracing::warn!(ms, op, path, %session, %peer, stages, "slow request");
 }
 
 /// Formats the stages with their milliseconds.

@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
+use tracing::info;
 
 /// In a start that is faster than this, `srvr` gets its response from the running server.
 const RESPONSE_DELAY: Duration = Duration::from_secs(1);

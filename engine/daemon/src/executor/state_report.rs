@@ -8,6 +8,7 @@ use signal_hook::iterator::Signals;
 use std::path::Path;
 use std::time::Duration;
 use std::{fs, io, thread};
+use tracing::{info, warn};
 
 /// Timeout for the responses of the executors.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);

@@ -14,6 +14,7 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
+use tracing::error;
 
 /// The event loop's side of the thread, which exits after this is dropped.
 pub(super) struct WatchdogThread {

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Instant;
 use tracing::callsite::Identifier;
 use tracing::field::{Field, Value, Visit, display};
-use tracing::{Event, Level, Metadata, Subscriber, span};
+use tracing::{Event, Level, Metadata, Subscriber, error, span, warn};
 use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
@@ -30,14 +30,16 @@ const ENTRIES_PER_SECOND: u32 = 1;
 
 /// Modules without a rate limit. The log of slow requests has its own. Only the operator triggers the other statements,
 /// which write one entry per setting, thread or file.
-const UNLIMITED_TARGETS: [&str; 7] = [
-    "ringkeeper::cli",
+const UNLIMITED_TARGETS: &[&str] = &[
     "ringkeeper::executor::placement",
+    "ringkeeper::executor::slow_log",
     "ringkeeper::executor::state_report",
     "ringkeeper::logging::limits",
-    "ringkeeper::metrics::slow",
     "ringkeeper::reload::operator",
-    "ringkeeper_txnlog::recovery::damage",
+    "ringkeeper_cli::cli::serve",
+    "ringkeeper_txnlog::recovery::corruption",
+    "ringkeeper_txnlog::recovery::damaged_files",
+    "ringkeeper_txnlog::recovery::reset",
 ];
 
 /// Rate limits of the statements that have been executed.
@@ -168,6 +170,7 @@ impl fmt::Write for BoundedLine {
 mod tests {
     use super::*;
     use std::io::{Read, Seek};
+    use std::path::Path;
     use tracing_subscriber::layer::SubscriberExt;
 
     /// Returns the lines that `log` writes, followed by the reports of suppressed entries.
@@ -189,7 +192,7 @@ mod tests {
     fn long_values_are_truncated_and_the_other_fields_stay() {
         let long = "ü\n".repeat(1 << 20);
         for json in [false, true] {
-            let log = || warn!(text = long, shown = %long, debug = ?long, count = 7, last = "x", "{long}");
+            let log = || tracing::warn!(text = long, shown = %long, debug = ?long, count = 7, last = "x", "{long}");
             let [line] = &lines(json, log)[..] else { panic!("a value has forged a line") };
             assert!(line.len() < 10_000 && line.matches(TRUNCATED).count() == 4, "{line}");
             assert!(line.contains(if json { r#""count":7,"last":"x""# } else { r#"count=7 last="x""# }), "{line}");
@@ -199,12 +202,27 @@ mod tests {
     #[test]
     fn a_flood_is_counted_and_hides_no_other_statement() {
         let lines = lines(false, || {
-            (0..10_000).for_each(|number| warn!(number, "flood"));
-            warn!("rare");
+            (0..10_000).for_each(|number| tracing::warn!(number, "flood"));
+            tracing::warn!("rare");
         });
         let written = lines.iter().filter(|line| line.contains("flood")).count();
         assert!((BURST as usize..1_000).contains(&written), "{written}");
         assert!(lines[written].ends_with("rare"));
         assert!(lines[written + 1].contains(&format!("suppressed={}", 10_000 - written)), "{}", lines[written + 1]);
+    }
+
+    #[test]
+    fn unlimited_targets_are_modules() {
+        for target in UNLIMITED_TARGETS {
+            let (library, module) = target.split_once("::").unwrap();
+            let package = match library {
+                "ringkeeper" => ".",
+                "ringkeeper_cli" => "../server",
+                "ringkeeper_txnlog" => "../../txnlog",
+                _ => panic!("the directory of {library} is unknown"),
+            };
+            let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(package).join("src").join(module.replace("::", "/"));
+            assert!(path.with_extension("rs").exists() || path.is_dir(), "{target} has moved");
+        }
     }
 }

@@ -10,6 +10,7 @@ use std::io::{self, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
+use tracing::error;
 
 /// Maximum number of bytes that wait to be written.
 const MAX_WAITING_BYTES: usize = 1 << 20;

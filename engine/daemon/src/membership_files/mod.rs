@@ -21,6 +21,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 use std::{io, thread};
+use tracing::warn;
 use writer::Writer;
 
 /// How long a starting server waits for a leader before it compares the members without one.

@@ -11,6 +11,7 @@ use ringkeeper_core::membership::{Member, Membership, QuorumAddress};
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
+use tracing::{info, warn};
 
 /// Writes the files of one server.
 pub(super) struct Writer {

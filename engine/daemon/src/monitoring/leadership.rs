@@ -9,9 +9,6 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Log filters name this target, so it does not follow the path of the module.
-const LOG_TARGET: &str = "ringkeeper::admin::leadership";
-
 /// No attempt is retried after this time. A single attempt can take longer.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_DELAY: Duration = Duration::from_millis(50);
@@ -22,13 +19,13 @@ pub(crate) fn transfer(servers: Vec<ServerId>, progress: &Arc<StartProgress>) {
     let work = move || match hand_over_to_any(&servers, &progress) {
         Ok(Some(server)) => {
             let server = server.0;
-            tracing::info!(target: LOG_TARGET, server, "leadership transferred, as requested by a four-letter word")
+            tracing::info!(server, "leadership transferred, as requested by a four-letter word")
         }
-        Ok(None) => tracing::warn!(target: LOG_TARGET, "leadership not transferred: no other server can take over"),
-        Err(error) => tracing::warn!(target: LOG_TARGET, %error, "leadership transfer may have failed"),
+        Ok(None) => tracing::warn!("leadership not transferred: no other server can take over"),
+        Err(error) => tracing::warn!(%error, "leadership transfer may have failed"),
     };
     if let Err(error) = ringkeeper_runtime::spawn_thread("leadership", work) {
-        tracing::warn!(target: LOG_TARGET, %error, "leadership not transferred: cannot start a thread");
+        tracing::warn!(%error, "leadership not transferred: cannot start a thread");
     }
 }
 
@@ -47,7 +44,7 @@ fn hand_over_to_any(servers: &[ServerId], progress: &StartProgress) -> Result<Op
                     thread::sleep(RETRY_DELAY);
                 }
                 Err(InternalSessionError::Rejected { operation, code }) => {
-                    tracing::info!(target: LOG_TARGET, ?code, "{operation} was rejected");
+                    tracing::info!(?code, "{operation} was rejected");
                     break;
                 }
                 Err(lost) => return Err(lost),

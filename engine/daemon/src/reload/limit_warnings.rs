@@ -4,9 +4,6 @@ use ringkeeper_core::frontend::{ClientAhead, LimitCounts};
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
-/// Log filters name this target, so it does not follow the path of the module.
-const LOG_TARGET: &str = "ringkeeper::reload";
-
 /// Minimum time between two rounds of warnings.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -21,7 +18,7 @@ impl LimitWarnings {
     /// Logs how often each limit was hit since the last warnings, at most once per [`LOG_INTERVAL`]. Called at every
     /// tick.
     pub(crate) fn log(&self, now: Instant, counts: LimitCounts) {
-        self.take_due(now, counts).iter().for_each(|line| tracing::warn!(target: LOG_TARGET, "{line}"));
+        self.take_due(now, counts).iter().for_each(|line| tracing::warn!("{line}"));
     }
 
     fn take_due(&self, now: Instant, counts: LimitCounts) -> Vec<String> {

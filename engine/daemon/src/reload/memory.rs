@@ -8,6 +8,7 @@ use ringkeeper_net::ConnectionLimiter;
 use ringkeeper_status::MemoryUse;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
+use tracing::{error, info};
 
 /// The kernel's memory for an idle connection: socket, inode, file and epoll entry. It counts towards a cgroup's limit.
 const SOCKET_BYTES: u64 = 4 << 10;

@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use std::{fs, io, thread};
+use tracing::{error, info, warn};
 
 /// Pause between two checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

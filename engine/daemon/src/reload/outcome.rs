@@ -2,6 +2,7 @@
 //! deploy/systemd/ringkeeper.service waits for that text to change, and matches these words.
 
 use sd_notify::NotifyState;
+use tracing::warn;
 
 pub(crate) const STATUS_AT_START: &str = "serving; no reload yet";
 

@@ -8,6 +8,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
+use tracing::warn;
 
 /// Number of paths that the status names.
 const MAX_NAMED_PATHS: usize = 5;

@@ -39,6 +39,7 @@ use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, OnceLock};
 use std::thread::Thread;
 use std::time::{Duration, Instant};
+use tracing::debug;
 
 /// Time after which a report is stale: its server may be gone.
 pub(crate) const STALE_AFTER: Duration = Duration::from_secs(7);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
+use tracing::{error, warn};
 
 const MAX_SEQUENCE: u32 = i32::MAX.cast_unsigned();
 /// At 10,000 creates per second, the other half lasts for 30 hours.

@@ -2,6 +2,7 @@
 
 use ringkeeper_core::frontend::AuthFailure;
 use std::time::{Duration, Instant};
+use tracing::warn;
 
 const INTERVAL: Duration = Duration::from_secs(10);
 /// Failures that get a line each in an interval. The others are only counted, in a single line.

@@ -2,10 +2,6 @@
 
 use ringkeeper_core::defect::Defects;
 
-/// Log filters name this target, so it does not follow the path of the module.
-#[cfg(debug_assertions)]
-const LOG_TARGET: &str = "ringkeeper::start";
-
 /// Returns the bug that the variable `PLANTED_DEFECT` names, if it is set.
 #[cfg(debug_assertions)]
 pub(super) fn from_environment() -> Defects {
@@ -18,7 +14,7 @@ pub(super) fn from_environment() -> Defects {
         "ElectionIgnoresZxid" => Defect::ElectionIgnoresZxid,
         _ => panic!("PLANTED_DEFECT={name}: this bug cannot be injected here"),
     };
-    tracing::warn!(target: LOG_TARGET, "this server runs with an injected bug, for testing: {name}");
+    tracing::warn!("this server runs with an injected bug, for testing: {name}");
     Defects::injected(defect)
 }
 

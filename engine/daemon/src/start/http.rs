@@ -6,9 +6,6 @@ use ringkeeper_config::{Address, Config, keys};
 use std::net::TcpListener;
 use std::sync::Arc;
 
-/// Log filters name this target, so it does not follow the path of the module.
-const LOG_TARGET: &str = "ringkeeper::start";
-
 /// Variable with which the image's entry point requests [`Site::Ruok`], for health checks written for Bitnami's image.
 const IMAGE_SERVES_RUOK: &str = "IMAGE_SERVES_RUOK";
 
@@ -47,7 +44,6 @@ pub(super) fn serve_http(
         let listener = match address.resolve().and_then(|addresses| TcpListener::bind(&*addresses)) {
             Err(error) if site == Site::Ruok => {
                 tracing::warn!(
-                    target: LOG_TARGET,
                     "cannot listen on {address} for HTTP health checks: {error}; if you need them, set {key} to a free \
                      port, otherwise set ZOO_ENABLE_ADMIN_SERVER=no"
                 );
@@ -62,21 +58,16 @@ pub(super) fn serve_http(
         match site {
             Site::Admin => {
                 let commands = &settings.command_url;
-                tracing::info!(target: LOG_TARGET, port, commands, speaks = protocols, "admin server listening")
+                tracing::info!(port, commands, speaks = protocols, "admin server listening")
             }
-            Site::Metrics => tracing::info!(target: LOG_TARGET, port, speaks = protocols, "metrics listening"),
+            Site::Metrics => tracing::info!(port, speaks = protocols, "metrics listening"),
             Site::Ruok => {
-                tracing::info!(
-                    target: LOG_TARGET,
-                    port,
-                    "the admin server offers only ruok, because admin.enableServer is not set"
-                )
+                tracing::info!(port, "the admin server offers only ruok, because admin.enableServer is not set")
             }
         }
         if site != Site::Metrics {
             // Test suites wait for this line of ZooKeeper.
             tracing::info!(
-                target: LOG_TARGET,
                 "Started AdminServer on address {}, port {port} and command URL {}",
                 local.ip(),
                 settings.command_url

@@ -9,9 +9,6 @@ use ringkeeper_net::{DEFAULT_BACKLOG, ListenOptions, ListenerProtocol, Listening
 use std::io::{self, IsTerminal as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 
-/// Log filters name this target, so it does not follow the path of the module.
-const LOG_TARGET: &str = "ringkeeper::start";
-
 /// Client ports that the server listens on.
 pub(super) struct Ports {
     pub(super) plain: Option<u16>,
@@ -27,16 +24,16 @@ impl Ports {
             let port = local.port();
             let ip = if local.ip().is_unspecified() { Ipv4Addr::UNSPECIFIED.into() } else { local.ip() };
             // Test suites wait for this line of ZooKeeper, some of them including the address in Java's notation.
-            tracing::info!(target: LOG_TARGET, "binding to port {ip}/{}", SocketAddr::new(ip, port));
+            tracing::info!("binding to port {ip}/{}", SocketAddr::new(ip, port));
             match protocol {
                 ListenerProtocol::Tls => {
-                    tracing::info!(target: LOG_TARGET, port, "listening for TLS");
+                    tracing::info!(port, "listening for TLS");
                     ports.secure = Some(port);
                 }
                 ListenerProtocol::Plain | ListenerProtocol::Either => {
-                    tracing::info!(target: LOG_TARGET, port, "listening");
+                    tracing::info!(port, "listening");
                     if io::stderr().is_terminal() {
-                        tracing::info!(target: LOG_TARGET, "to open a shell, run: ringkeeper cli -s localhost:{port}");
+                        tracing::info!("to open a shell, run: ringkeeper cli -s localhost:{port}");
                     }
                     ports.plain = Some(port);
                 }
@@ -66,11 +63,7 @@ pub(super) fn bind_client_ports(config: &Config, shared: &SharedPorts) -> Result
         let port =
             Port { address: address.clone(), is_secure: protocol == ListenerProtocol::Tls, is_open: bound.is_some() };
         if !port.is_open {
-            tracing::info!(
-                target: LOG_TARGET,
-                wanted = address.port,
-                "ZooKeeper uses the client port: it will be opened at the takeover"
-            );
+            tracing::info!(wanted = address.port, "ZooKeeper uses the client port: it will be opened at the takeover");
             shared.share([address.port]);
         }
         let socket = match bound {

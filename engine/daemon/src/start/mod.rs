@@ -45,6 +45,7 @@ use security::{Reloaders, Security};
 use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::sync::Arc;
+use tracing::{info, warn};
 
 /// File descriptors reserved for the log, snapshots and the executor itself.
 const RESERVED_DESCRIPTORS: u64 = 128;

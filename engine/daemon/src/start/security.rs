@@ -9,9 +9,6 @@ use ringkeeper_config::Config;
 use ringkeeper_net::TlsEndpoint;
 use ringkeeper_net::links::{Admission, LinkSasl};
 
-/// Log filters name this target, so it does not follow the path of the module.
-const LOG_TARGET: &str = "ringkeeper::start";
-
 /// What secures the connections of each port. A field is `None` if its feature is not configured.
 pub(super) struct Security {
     pub(super) client_tls: Option<TlsEndpoint>,
@@ -32,7 +29,7 @@ pub(super) fn load(config: &Config) -> Result<(Security, Reloaders), ServerFaile
     let tls = TlsReloader::load(config)?;
     let credentials = Credentials::open(config)?;
     if let Some(warning) = credentials.clients.sasl.as_ref().and_then(|sasl| sasl::realm_warning(config, &sasl.names)) {
-        tracing::warn!(target: LOG_TARGET, "{warning}");
+        tracing::warn!("{warning}");
     }
     let security = Security {
         client_tls: tls.for_clients(),

@@ -12,6 +12,7 @@ use ringkeeper_core::ids::Zxid;
 use ringkeeper_core::replica::Input;
 use ringkeeper_node::REPLICA;
 use std::time::{Duration, Instant};
+use tracing::{info, warn};
 
 /// Interval between checks for running ZooKeeper servers. A server that has missed an undo learns of it that way.
 const PROBE_INTERVAL: Duration = Duration::from_secs(5);

@@ -21,6 +21,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
+use tracing::{info, warn};
 
 /// Read timeout for the leader. It sends something at each half `tickTime`.
 const READ_TIMEOUT: Duration = Duration::from_secs(20);

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
+use tracing::error;
 
 /// Time between attempts to open a port that is in use.
 const IN_USE_RETRY_DELAY: Duration = Duration::from_millis(10);

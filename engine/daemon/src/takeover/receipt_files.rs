@@ -8,6 +8,7 @@ use ringkeeper_offline::files::{names, write_atomically};
 use std::fs;
 use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
+use tracing::warn;
 
 /// Prefix of a receipt's file name; the ID of the fenced server follows.
 const RECEIPT_PREFIX: &str = "takeover.receipt.";

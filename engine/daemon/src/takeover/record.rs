@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
 use std::path::Path;
+use tracing::warn;
 
 const FILE: &str = "takeover";
 const FORMAT: u32 = 1;

@@ -24,6 +24,7 @@ use ringkeeper_config::{Config, Tls, UnusablePath};
 use ringkeeper_core::ids::WallMs;
 use ringkeeper_net::TlsEndpoint;
 use std::time::Instant;
+use tracing::warn;
 
 /// The TLS state of all ports. The thread that handles reloads owns it.
 pub struct TlsReloader {

@@ -11,8 +11,6 @@ use std::fs;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-/// Operators' log filters refer to this target.
-const LOG_TARGET: &str = "ringkeeper::tls";
 /// Interval between checks of the files.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -57,7 +55,7 @@ impl ReloadableTls {
         let StampedFiles { loaded, stamps } = StampedFiles::read(&config)?;
         log_findings(&loaded);
         let Loaded { tls_config, served, paths, revocations, acceptance, .. } = loaded;
-        tracing::info!(target: LOG_TARGET, "TLS: {served}");
+        tracing::info!("TLS: {served}");
         let endpoint = TlsEndpoint::new(tls_config);
         let fetcher = RevocationFetcher::default();
         Ok(ReloadableTls {
@@ -100,10 +98,10 @@ impl ReloadableTls {
         self.polled_stamps = stamps;
         self.endpoint.replace(tls_config);
         if served == self.served {
-            tracing::info!(target: LOG_TARGET, "TLS: read again, certificate unchanged: {served}");
+            tracing::info!("TLS: read again, certificate unchanged: {served}");
         } else {
             let before = &self.served;
-            tracing::info!(target: LOG_TARGET, "TLS: reloaded; new connections get the {served}; previously: {before}");
+            tracing::info!("TLS: reloaded; new connections get the {served}; previously: {before}");
         }
         self.served = served;
         self.paths = paths;
@@ -125,16 +123,15 @@ impl ReloadableTls {
         let is_stable = stamps == self.polled_stamps;
         self.polled_stamps.clone_from(&stamps);
         if is_stable && stamps != self.loaded_stamps {
-            tracing::info!(target: LOG_TARGET, "TLS files have changed; reloading");
+            tracing::info!("TLS files have changed; reloading");
             let config = self.config.clone();
             match StampedFiles::read(&config) {
                 Ok(files) => self.apply(&config, files),
                 Err(unusable) => {
                     // They are read again once they change again.
                     self.loaded_stamps.clone_from(&stamps);
-                    tracing::error!(target: LOG_TARGET, "{unusable}");
+                    tracing::error!("{unusable}");
                     tracing::error!(
-                        target: LOG_TARGET,
                         "TLS reload failed; still using the {}; fix the files, or send SIGHUP to retry",
                         self.served
                     );
@@ -159,15 +156,11 @@ fn read_stamps(config: &Tls) -> Vec<Stamp> {
 }
 
 fn log_findings(loaded: &Loaded) {
-    loaded
-        .warnings
-        .iter()
-        .chain(&loaded.rejections)
-        .for_each(|warning| tracing::warn!(target: LOG_TARGET, "{warning}"));
+    loaded.warnings.iter().chain(&loaded.rejections).for_each(|warning| tracing::warn!("{warning}"));
     // The expiry of the server's own certificate is logged elsewhere, and so is any expiry that is near.
     let first = loaded.expiries.iter().min_by_key(|expiry| expiry.expires_at.0);
     let now = clock::wall();
     if let Some(first) = first.filter(|first| first.kind != Kind::Leaf && !first.is_due(now)) {
-        tracing::info!(target: LOG_TARGET, "{}", first.message(now));
+        tracing::info!("{}", first.message(now));
     }
 }

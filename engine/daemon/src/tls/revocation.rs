@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
+use tracing::{error, info, warn};
 use ureq::Agent;
 
 const MAX_OCSP_RESPONSE_BYTES: u64 = 1 << 20;

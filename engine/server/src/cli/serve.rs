@@ -8,9 +8,6 @@ use ringkeeper_daemon::logging;
 use ringkeeper_daemon::start::{self, RuntimeControls};
 use std::process::ExitCode;
 
-/// Log filters and the log's rate limits refer to this target.
-const LOG_TARGET: &str = "ringkeeper::cli";
-
 pub(super) const EXAMPLES: &str = "\
 Examples:
   Start in an empty directory, for local clients only:
@@ -39,7 +36,7 @@ pub(super) fn run(file: ConfigFile, flags: Vec<SettingFlag>) -> Result<ExitCode,
     let logging = logging::start(&config.logging)?;
     let memory_warning = start::memory_bound(&config).warning();
     for warning in problems.warnings.iter().map(ToString::to_string).chain(kerberos_warning).chain(memory_warning) {
-        tracing::warn!(target: LOG_TARGET, "{warning}");
+        tracing::warn!("{warning}");
     }
     let reload = Box::new(move || {
         file.read().and_then(|file| load_config(&Inputs { file, ..inputs.clone() })).map_err(|failure| failure.lines)
@@ -47,7 +44,7 @@ pub(super) fn run(file: ConfigFile, flags: Vec<SettingFlag>) -> Result<ExitCode,
     let status = match start::run(config, RuntimeControls { reload, logging }) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            tracing::error!(target: LOG_TARGET, "{error}");
+            tracing::error!("{error}");
             error.status().into()
         }
     };

@@ -7,7 +7,6 @@ use crate::links::close_reason::CloseReason;
 use crate::links::handshake_error::HandshakeError;
 use crate::links::identity::Origin;
 use crate::links::link::Stage;
-use crate::links::log_target;
 use crate::links::stream::Transport;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -46,7 +45,7 @@ impl Links {
     fn on_accepted(&self, remote: SocketAddr, fd: OwnedFd) {
         let socket = socket2::Socket::from(fd);
         if let Err(error) = self.set_socket_options(&socket) {
-            return tracing::debug!(target: log_target::INBOUND, %remote, %error, "cannot set socket options");
+            return tracing::debug!(%remote, %error, "cannot set socket options");
         }
         let pending = self.connections.matching(|link| link.origin == Origin::Accepted && link.stage() < Stage::Up);
         if pending.len() >= MAX_PENDING {

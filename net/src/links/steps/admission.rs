@@ -9,7 +9,6 @@ use crate::links::entry::Entry;
 use crate::links::handshake_error::HandshakeError;
 use crate::links::identity::{AcceptedPeer, Origin};
 use crate::links::link::{Link, Stage};
-use crate::links::log_target;
 use crate::links::lookups::Lookup;
 use crate::links::security::Admission;
 use crate::links::stream::Transport;
@@ -77,8 +76,10 @@ impl Links {
             && let Some(link) = self.peers.link(id)
             && let Err(error) = self.check_credentials(&link, id)
         {
-            tracing::warn!(target: log_target::ADMISSION, server = id.0, remote = %link.remote,
-                "disconnecting a peer that does not match its new entry: {error}");
+            tracing::warn!(
+                server = id.0, remote = %link.remote,
+                "disconnecting a peer that does not match its new entry: {error}"
+            );
             self.disconnect(id);
         }
     }
@@ -183,8 +184,10 @@ impl Links {
             return;
         };
         self.diagnostics.borrow_mut().admission_warnings(id).warn(|| {
-            tracing::warn!(target: log_target::ADMISSION, server = id.0, remote = %link.remote, subject,
-                principal = principal.as_deref(), "{message}");
+            tracing::warn!(
+                server = id.0, remote = %link.remote, subject, principal = principal.as_deref(),
+                "{message}"
+            );
         });
     }
 }

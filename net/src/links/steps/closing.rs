@@ -5,7 +5,6 @@ use crate::links::close_reason::{CloseReason, LinkDown};
 use crate::links::handshake_error::HandshakeError;
 use crate::links::identity::Origin;
 use crate::links::link::{Link, Stage};
-use crate::links::log_target;
 use ringkeeper_protocol::ids::ServerId;
 use std::rc::Rc;
 use std::time::Instant;
@@ -72,8 +71,7 @@ impl Links {
             self.report_answer(peer, link);
             // Another connection has become the link meanwhile, so this attempt's failure does not count.
             if !link.was_up.get() && peer.link().is_some() {
-                return tracing::debug!(target: log_target::LINKS, server = peer.id().0, %reason,
-                    "a redundant peer connection was closed");
+                return tracing::debug!(server = peer.id().0, %reason, "a redundant peer connection was closed");
             }
             if !link.was_up.get() && link.hinted_incarnation.get().is_some() {
                 return peer.record_hint_failure(link.remote, reason, Instant::now());
@@ -82,20 +80,21 @@ impl Links {
         }
         match (&peer, reason) {
             (Some(peer), CloseReason::Down(down)) if link.was_up.get() => {
-                tracing::info!(target: log_target::LINKS, server = peer.id().0, remote = %link.remote, reason = %down,
-                    "link is down");
+                tracing::info!(server = peer.id().0, remote = %link.remote, reason = %down, "link is down");
                 peer.mark_down(Instant::now());
                 self.invalidate_hints();
                 self.service.notify().down(peer.id(), down);
             }
             (_, CloseReason::Handshake(error)) => self.report_handshake_error(link, error),
             (Some(peer), reason) if !self.stopped.get() => peer.warn_unreachable(|| {
-                tracing::warn!(target: log_target::LINKS, server = peer.id().0, remote = %link.remote, error = %reason,
-                    "cannot reach a server: still trying");
+                tracing::warn!(
+                    server = peer.id().0, remote = %link.remote, error = %reason,
+                    "cannot reach a server: still trying"
+                );
             }),
             (_, reason) => {
                 tracing::debug!(
-                    target: log_target::LINKS, remote = %link.remote, %reason,
+                    remote = %link.remote, %reason,
                     "a peer connection was closed before the handshake completed"
                 )
             }
@@ -114,18 +113,15 @@ impl Links {
             _ => false,
         };
         if is_expected {
-            return tracing::debug!(target: log_target::INBOUND, %remote, "peer handshake not completed: {error}");
+            return tracing::debug!(%remote, "peer handshake not completed: {error}");
         }
         self.diagnostics.borrow_mut().record(link.origin, remote, error, Instant::now());
         match (link.origin, self.peers.for_link(link)) {
             (Origin::Dialled(server), Some(peer)) => peer.warn_handshake(|| {
-                tracing::warn!(
-                    target: log_target::INBOUND, server = server.0, %remote,
-                    "handshake with the server at this address failed: {error}"
-                );
+                tracing::warn!(server = server.0, %remote, "handshake with the server at this address failed: {error}");
             }),
             _ => self.diagnostics.borrow_mut().inbound_warnings().warn(|| {
-                tracing::warn!(target: log_target::INBOUND, %remote, "rejected a connection to the peer port: {error}");
+                tracing::warn!(%remote, "rejected a connection to the peer port: {error}");
             }),
         }
     }

@@ -4,7 +4,6 @@ use super::links::Links;
 use crate::links::close_reason::{CloseReason, LinkDown};
 use crate::links::identity::Origin;
 use crate::links::link::Link;
-use crate::links::log_target;
 use crate::links::peer::Peer;
 use ringkeeper_protocol::link_rules::DialStep;
 use socket2::{Domain, Protocol, Socket, Type};
@@ -36,8 +35,11 @@ impl Links {
             let Some(entry) = peer.entry().filter(|entry| *entry.address() == resolved.query) else { continue };
             if let Some(failure) = resolved.failure {
                 peer.warn_unreachable(|| {
-                    tracing::warn!(target: log_target::DIALLER, server = peer.id().0, problem = failure,
-                        "cannot resolve the address of a server: still trying");
+                    tracing::warn!(
+                        server = peer.id().0,
+                        problem = failure,
+                        "cannot resolve the address of a server: still trying"
+                    );
                 });
                 peer.set_last_error(failure);
             }
@@ -103,8 +105,7 @@ impl Links {
 fn record_connect_error(peer: &Peer, address: SocketAddr, error: io::Error, now: Instant) {
     let error = LinkDown::from(error);
     peer.warn_unreachable(|| {
-        tracing::warn!(target: log_target::DIALLER, server = peer.id().0, remote = %address, %error,
-            "cannot reach a server: still trying");
+        tracing::warn!(server = peer.id().0, remote = %address, %error, "cannot reach a server: still trying");
     });
     peer.record_failure(&CloseReason::Down(error), now);
 }

@@ -14,7 +14,6 @@ use crate::links::hints::{self, Hint};
 use crate::links::identity::Origin;
 use crate::links::inbound::Message;
 use crate::links::link::Link;
-use crate::links::log_target;
 use crate::links::peer::Peer;
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -57,8 +56,7 @@ impl Links {
         }
         let received = if message.tail.is_none() { hints::decode(message.head) } else { None };
         if received.is_none() {
-            tracing::debug!(target: log_target::DISCOVERY, server = peer.id().0, remote = %link.remote,
-                "ignoring malformed address hints");
+            tracing::debug!(server = peer.id().0, remote = %link.remote, "ignoring malformed address hints");
         }
         link.hints_received.replace(received.unwrap_or_default());
         self.invalidate_hints();

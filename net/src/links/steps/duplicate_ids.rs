@@ -15,7 +15,6 @@ use crate::links::close_reason::{CloseReason, LinkDown};
 use crate::links::handshake_error::HandshakeError;
 use crate::links::identity::{AcceptedPeer, Origin};
 use crate::links::link::Link;
-use crate::links::log_target;
 use crate::links::peer::Peer;
 use ringkeeper_protocol::ids::ServerId;
 use ringkeeper_protocol::link_rules::{Claim, ClaimDecision, Holder};
@@ -60,10 +59,11 @@ impl Links {
         if let Some(up) = peer.up_link().filter(|up| up.incarnation != peer_info.incarnation) {
             peer.claims().record_displaced(up.incarnation);
             peer.warn_handshake(|| {
-                tracing::warn!(target: log_target::RECEIVING, server = peer.id().0, older = %older.remote,
-                    newer = %link.remote,
+                tracing::warn!(
+                    server = peer.id().0, older = %older.remote, newer = %link.remote,
                     "another process connected with this peer's server ID: the peer has restarted, or two servers \
-                     have the same id");
+                     have the same id"
+                );
             });
         }
         self.close(&older, CloseReason::Down(LinkDown::Replaced));

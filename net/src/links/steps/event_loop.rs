@@ -6,7 +6,6 @@ use crate::links::handshake_error::HandshakeError;
 use crate::links::identity::Origin;
 use crate::links::link::{Link, Stage};
 use crate::links::listeners::LISTENER_TOKEN;
-use crate::links::log_target;
 use crate::readiness::Event;
 use std::rc::Rc;
 use std::time::Instant;
@@ -31,7 +30,7 @@ impl Links {
             self.heartbeats.set_reading(true);
             self.handshakes.begin_pass();
             if let Err(error) = self.readiness.poll_events(|event| self.handle_event(event)) {
-                tracing::error!(target: log_target::LINKS, %error, "epoll_wait failed");
+                tracing::error!(%error, "epoll_wait failed");
             }
             self.poll_resolver();
             self.poll_sasl_steps();
@@ -44,8 +43,7 @@ impl Links {
     pub(super) fn rearm(&self, link: &Rc<Link>) {
         if let Err(error) = self.readiness.rearm(link.as_fd(), link.token) {
             // Only possible for a descriptor that is not in the set.
-            tracing::error!(target: log_target::LINKS, %error, peer = %link.remote,
-                "cannot register a connection with epoll");
+            tracing::error!(%error, peer = %link.remote, "cannot register a connection with epoll");
         }
     }
 

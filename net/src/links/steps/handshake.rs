@@ -8,7 +8,6 @@ use crate::links::handshake_error::{HandshakeError, identify_protocol};
 use crate::links::hello::{HELLO_BYTES, NO_REJECTION, is_hello_prefix};
 use crate::links::identity::{AcceptedPeer, Origin, RejectedHello};
 use crate::links::link::{Link, Stage};
-use crate::links::log_target;
 use crate::tls::begins_tls;
 use ringkeeper_protocol::ids::ServerId;
 use ringkeeper_protocol::link_rules::{Access, AdmissionError, InboundConnection, LinkState};
@@ -127,8 +126,7 @@ impl Links {
         self.share_key(link);
         self.abandon_attempts(peer.id());
         self.invalidate_hints();
-        tracing::info!(target: log_target::RECEIVING, server = peer.id().0, remote = %link.remote,
-            tls = !link.is_plain(), "link is up");
+        tracing::info!(server = peer.id().0, remote = %link.remote, tls = !link.is_plain(), "link is up");
         let (is_at_listed_address, is_inbound) =
             (peer.is_at_listed_address(link, port), link.origin == Origin::Accepted);
         let may_vote = self.access(link) == Access::Vote;

@@ -6,7 +6,6 @@ use crate::links::envelope::{ADDRESS_HINTS, FORMER_ENSEMBLE, KEY, LinkFault, NON
 use crate::links::handshake_error::HandshakeError;
 use crate::links::identity::Origin;
 use crate::links::link::{Link, Stage};
-use crate::links::log_target;
 use crate::nonblocking;
 use std::io;
 use std::rc::Rc;
@@ -170,8 +169,7 @@ impl Links {
             self.service.notify().partial_message(peer.id());
         }
         if let Some(fault) = fault {
-            tracing::warn!(target: log_target::RECEIVING, server = peer.id().0, remote = %link.remote, %fault,
-                "a peer sent an invalid message");
+            tracing::warn!(server = peer.id().0, remote = %link.remote, %fault, "a peer sent an invalid message");
             self.close(link, CloseReason::Down(fault.into()));
         }
     }

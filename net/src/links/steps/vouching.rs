@@ -5,7 +5,6 @@ use crate::links::close_reason::{CloseReason, LinkDown};
 use crate::links::envelope::{KEY, LinkFault, VOUCHER};
 use crate::links::identity::Origin;
 use crate::links::link::{Link, Stage};
-use crate::links::log_target;
 use crate::links::trust_messages::{decode_key, decode_voucher, encode_voucher};
 use ringkeeper_protocol::ids::ServerId;
 use ringkeeper_protocol::link_rules::{Access, Claimant, EnsembleKey, Evidence, Trust};
@@ -157,7 +156,7 @@ impl Links {
         }
         let key = self.trust.borrow().key();
         if let Some(key) = key.filter(|_| self.stored_key.replace(key) != key) {
-            tracing::info!(target: log_target::ADMISSION, "this server has got the ensemble's key");
+            tracing::info!("this server has got the ensemble's key");
             self.service.notify().key_changed(key);
             self.connections.matching(|link| link.stage() == Stage::Up).iter().for_each(|link| self.share_key(link));
         }

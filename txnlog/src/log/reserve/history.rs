@@ -6,9 +6,6 @@ use crate::snapshot::purge;
 use crate::space::{DiskUse, HISTORY_MAX_BYTES, history_budget};
 use ringkeeper_protocol::ids::Zxid;
 
-/// Operators name this target in `logging.level`, so it does not follow the name of the module.
-const LOG_TARGET: &str = "ringkeeper_txnlog::log::history";
-
 impl Log {
     /// Drops the oldest snapshots if the history takes too much space. The next measurement deletes them first.
     pub(super) fn trim_history(&mut self, measurement: &Measurement) {
@@ -89,7 +86,6 @@ impl Log {
         }
         self.reserve.logged_history_bytes = Some(history_bytes);
         tracing::info!(
-            target: LOG_TARGET,
             dir = if disk == DATA_DISK { &self.dirs.data } else { &self.dirs.log }.describe(""),
             history_bytes,
             "disk space limits the history: old snapshots and transaction logs are deleted before they reach the age \

@@ -10,9 +10,6 @@ use ringkeeper_protocol::ids::{Instant, Zxid};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Operators name this target in `logging.level`, so it does not follow the name of the module.
-const LOG_TARGET: &str = "ringkeeper_txnlog::log::reserve";
-
 /// Shortest time between two warnings about low disk space.
 const WARNING_INTERVAL: Duration = Duration::from_secs(600);
 
@@ -123,12 +120,11 @@ impl Log {
             Ok(()) if self.verified_snapshot().is_some() => self.delete_segments(through, allows_segment),
             Ok(()) => self.schedule_measurement(),
             Err(ReleaseError::NotRemoved(error)) => {
-                tracing::warn!(target: LOG_TARGET, error, "cannot remove the files that the snapshot made obsolete");
+                tracing::warn!(error, "cannot remove the files that the snapshot made obsolete");
                 self.writer.segments.allow_next();
             }
             Err(ReleaseError::UnusableBase(error)) => {
                 tracing::error!(
-                    target: LOG_TARGET,
                     error,
                     "the newest snapshot is missing or corrupt: taking a new one before older files are deleted"
                 );
@@ -159,7 +155,6 @@ impl Log {
         }
         self.reserve.next_warning_at = now.plus(WARNING_INTERVAL);
         tracing::warn!(
-            target: LOG_TARGET,
             dir = dir.describe(""),
             free_bytes = disk.space.free,
             reserve_bytes = disk.reserve,

@@ -5,9 +5,6 @@ use crate::admin::http::Status;
 use crate::internal_session::InternalSessionError;
 use ringkeeper_core::error_code::ErrorCode;
 
-/// Log filters name this target, so it does not follow the path of the module.
-const LOG_TARGET: &str = "ringkeeper::admin::console::changes";
-
 impl From<ErrorCode> for Rejection {
     fn from(code: ErrorCode) -> Rejection {
         let (status, reason) = match code {
@@ -38,7 +35,7 @@ impl From<InternalSessionError> for Rejection {
             InternalSessionError::Rejected { code: Some(code), .. } => code.into(),
             rejected @ InternalSessionError::Rejected { .. } => Rejection::new(Status::CONFLICT, rejected),
             InternalSessionError::Lost(error) => {
-                tracing::info!(target: LOG_TARGET, %error, "no response to a write from the console");
+                tracing::info!(%error, "no response to a write from the console");
                 let reason = "no response, possibly because there is no leader: check whether the change was applied";
                 Rejection::new(Status::SERVICE_UNAVAILABLE, reason)
             }

@@ -11,9 +11,6 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::time::Instant;
 
-/// Log filters name this target, so it does not follow the path of the module.
-const LOG_TARGET: &str = "ringkeeper::admin::console::visits";
-
 /// Maximum length of the user name in the log entry of a failed login.
 const LOGGED_USER_CHARS: usize = 128;
 
@@ -95,7 +92,7 @@ pub(super) fn log_in(call: &ConsoleRequest<'_>, session: &BrowserSession, body: 
     };
     let Some(identities) = authenticated else {
         let user: String = user.chars().take(LOGGED_USER_CHARS).collect();
-        tracing::warn!(target: LOG_TARGET, peer = %call.caller.addr, user, "console login failed");
+        tracing::warn!(peer = %call.caller.addr, user, "console login failed");
         return error(Status::UNAUTHORIZED, "invalid user name or password");
     };
     // A new cookie prevents session fixation.

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use tokio::sync::oneshot;
+use tracing::warn;
 
 const MAX_CONNECTIONS: usize = 128;
 /// Limit for the bodies that a port holds in memory, not counting small ones, large listings and the uploads of

@@ -13,6 +13,7 @@ use hyper::body::Incoming;
 use hyper::header::CONTENT_LENGTH;
 use std::io::ErrorKind;
 use std::sync::Arc;
+use tracing::warn;
 
 pub(super) async fn respond(
     port: &Port,

@@ -23,6 +23,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
+use tracing::{debug, info};
 
 /// Maximum length of a request's head in bytes.
 const MAX_HEAD_BYTES: usize = 16 << 10;

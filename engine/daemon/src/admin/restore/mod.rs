@@ -21,6 +21,7 @@ use ringkeeper_status::Needs;
 use serde_json::{Value, json};
 use staging::Staging;
 use std::time::Instant;
+use tracing::{info, warn};
 
 /// Size of the chunks in which a snapshot is written to the tree.
 const CHUNK_BYTES: usize = 256 << 10;

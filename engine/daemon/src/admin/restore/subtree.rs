@@ -29,6 +29,7 @@ use serde_json::json;
 use std::fs::File;
 use std::io::{self, Seek as _};
 use std::time::Duration;
+use tracing::info;
 
 /// Timeout for each read on an executor.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);

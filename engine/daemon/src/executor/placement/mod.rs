@@ -8,6 +8,7 @@ use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 use topology::{Assignment, Cpu, Pinning};
+use tracing::{info, warn};
 
 /// CPU pinning and busy polling of all executors.
 #[derive(Clone, Debug)]

@@ -19,9 +19,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
-/// Log filters name this target, so it does not follow the path of the module.
-const LOG_TARGET: &str = "ringkeeper::executor::worker::words";
-
 /// Adds the table of namespaces to hotp. Without it, the response stays the one table that scripts expect.
 const USAGE_ARGUMENT: &[u8; 8] = b" --usage";
 /// Bytes of a response that are sent, and encrypted, at once.
@@ -107,7 +104,7 @@ impl Worker {
         };
         if let Err(error) = ringkeeper_runtime::spawn_thread("four-letter", build) {
             let word = request.word.name();
-            tracing::warn!(target: LOG_TARGET, %error, word, "cannot start a thread for a four-letter command");
+            tracing::warn!(%error, word, "cannot start a thread for a four-letter command");
             return None;
         }
         let sockets = self.clients.sockets();

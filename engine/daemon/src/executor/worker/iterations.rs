@@ -10,6 +10,7 @@ use ringkeeper_core::work::{Cause, Work};
 use ringkeeper_host::clock::thread_time;
 use ringkeeper_status::ExecutorLoad;
 use std::time::Duration;
+use tracing::warn;
 
 /// Duration from which an iteration is long.
 const LONG_THRESHOLD: Duration = Duration::from_millis(100);

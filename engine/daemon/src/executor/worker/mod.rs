@@ -40,6 +40,7 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 use tick_timing::Ticks;
+use tracing::error;
 
 /// A timer may fire a little early, and an iteration before the log's deadline would only wait again.
 const TIMER_MARGIN: Duration = Duration::from_micros(1);

@@ -6,6 +6,7 @@ use ringkeeper_core::memory::Budgets;
 use ringkeeper_core::replica::Input;
 use ringkeeper_net::MemoryLimits;
 use ringkeeper_node::{Clock as _, EventLoop, ReplicaLoop};
+use tracing::error;
 
 /// Longest data of a znode, whatever `jute.maxbuffer` allows.
 const MAX_DATA_BYTES: usize = ringkeeper_core::frame::MAX_LEN / 2;

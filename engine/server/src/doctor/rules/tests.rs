@@ -149,10 +149,7 @@ fn kernel_version_severity_depends_on_the_runtime() {
         ["5.4.0-100-generic", "5.7.9", "5.8.0", "6.1.0"].map(|release| with(release, "auto")),
         [Note, Note, Ok, Ok]
     );
-    assert_eq!(
-        ["5.7.9", "5.8.0", "5.11.0", "5.12.1"].map(|release| with(release, "glommio")),
-        [Error, Note, Note, Ok]
-    );
+    assert_eq!(["5.7.9", "5.8.0", "5.11.0", "5.12.1"].map(|release| with(release, "glommio")), [Error, Note, Note, Ok]);
 }
 
 #[test]

@@ -16,9 +16,6 @@ use serde::Deserialize;
 use serde_json::json;
 use std::io::ErrorKind;
 
-/// Log filters name this target, so it does not follow the path of the module.
-const LOG_TARGET: &str = "ringkeeper::admin::console::sessions";
-
 /// Maximum attempts to close a session whose client keeps reconnecting.
 const CLOSE_ATTEMPTS: u32 = 5;
 
@@ -35,10 +32,7 @@ pub(in crate::admin::console) fn close(call: &ConsoleRequest<'_>, body: &[u8]) -
         return Err(Rejection::new(Status::FORBIDDEN, "permission denied: only a super user can close a session"));
     }
     let (peer, user) = (call.caller.addr, user_names(&call.identities()));
-    tracing::info!(
-        target: LOG_TARGET, %peer, user, session = %id,
-        "closing a session at the request of a console user"
-    );
+    tracing::info!(%peer, user, session = %id, "closing a session at the request of a console user");
     let closed = resume_and_close(call, id);
     audit(call, id, &closed);
     closed
