@@ -5,10 +5,10 @@
 
 use crate::executor::{AdminCommand, Executors, ServerContext};
 use parking_lot::Mutex;
+use ringkeeper_monitoring::Needs;
 use ringkeeper_offline::backup::Checkpoint;
 use ringkeeper_offline::backup::heartbeat::{Heartbeat, INTERVAL, record_shutdown};
 use ringkeeper_offline::backup::is_snapshot_requested;
-use ringkeeper_status::Needs;
 use std::fs::File;
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -4,8 +4,8 @@ mod settings;
 
 pub(crate) use settings::{Download, StorageSettings};
 
+use ringkeeper_event_loop::{Clock as _, OnCorruption, Recovered, recover_for_ensemble, recover_or_discard};
 use ringkeeper_host::clock::Clock;
-use ringkeeper_node::{Clock as _, OnCorruption, Recovered, recover_for_ensemble, recover_or_discard};
 use ringkeeper_txnlog::Log;
 use ringkeeper_txnlog::disk::FsDisk;
 use ringkeeper_txnlog::error::OpenError;

@@ -43,7 +43,11 @@ impl Clock {
 
     /// Reads the monotonic and wall clocks, for the server's status.
     pub fn readings(&self) -> Readings {
-        Readings { now: ringkeeper_node::Clock::now(self), wall_us: self.wall_micros(), started_at: START_INSTANT }
+        Readings {
+            now: ringkeeper_event_loop::Clock::now(self),
+            wall_us: self.wall_micros(),
+            started_at: START_INSTANT,
+        }
     }
 
     /// Returns the instant at which this clock was started.
@@ -52,7 +56,7 @@ impl Clock {
     }
 }
 
-impl ringkeeper_node::Clock for Clock {
+impl ringkeeper_event_loop::Clock for Clock {
     #[inline]
     fn now(&self) -> ids::Instant {
         START_INSTANT.plus(self.start.elapsed())

@@ -11,7 +11,7 @@ use ringkeeper_core::frontend::{AuditOutcome, AuditRecord};
 use ringkeeper_core::ids::{SessionId, Zxid};
 use ringkeeper_core::jute;
 use ringkeeper_host::clock;
-use ringkeeper_status::Needs;
+use ringkeeper_monitoring::Needs;
 
 /// A request, its caller, and the server that handles it.
 #[derive(Clone, Copy)]

@@ -2,7 +2,7 @@
 
 use super::http::{Request, Response, Status};
 use crate::executor::ServerContext;
-use ringkeeper_status::ServerStatus;
+use ringkeeper_monitoring::ServerStatus;
 use serde_json::Value;
 
 /// The data from which a command builds its response.

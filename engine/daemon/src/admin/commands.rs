@@ -8,7 +8,7 @@ use super::{json, restore, server_log, snapshot, stored_snapshots, takeover, tra
 use crate::executor::{AdminCommand, Lane};
 use crate::monitoring::visibility::Viewer;
 use ringkeeper_core::text::{ErrorPhrase, NOT_SERVING};
-use ringkeeper_status::{Needs, Reset};
+use ringkeeper_monitoring::{Needs, Reset};
 use serde_json::{Value, json};
 
 struct Command {

@@ -9,7 +9,7 @@ use crate::takeover::Takeover;
 use parking_lot::Mutex;
 use ringkeeper_config::{Admin, Config};
 use ringkeeper_core::acl::{DigestAlgorithm, Id};
-use ringkeeper_status::{Needs, ServerStatus};
+use ringkeeper_monitoring::{Needs, ServerStatus};
 use std::sync::Arc;
 use std::time::Duration;
 use thiserror::Error;
@@ -31,7 +31,7 @@ pub(crate) enum StatusError {
     Unresponsive,
     #[error("earlier listings of this kind have not finished within {} s: try again", LANE_TIMEOUT.as_secs())]
     Busy,
-    #[error("{}", ringkeeper_status::four_letter::TOO_LARGE)]
+    #[error("{}", ringkeeper_monitoring::four_letter::TOO_LARGE)]
     TooLarge,
 }
 

@@ -7,7 +7,7 @@ use ringkeeper_config::keys;
 use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::text::NOT_SERVING;
 use ringkeeper_core::zab::RoleChange;
-use ringkeeper_status::{Needs, ServerStatus};
+use ringkeeper_monitoring::{Needs, ServerStatus};
 use serde_json::{Value, json};
 
 /// Reports whether the process is alive: its executors respond, or it is still starting. A server without a quorum is
@@ -71,7 +71,7 @@ fn readiness(server: &ServerStatus) -> Response {
 mod tests {
     use super::*;
     use crate::admin::http::Body;
-    use ringkeeper_status::ConsensusStatus;
+    use ringkeeper_monitoring::ConsensusStatus;
 
     fn status_and_text(server: &ServerStatus) -> (Status, String) {
         let response = readiness(server);

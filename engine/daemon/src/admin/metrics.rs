@@ -4,8 +4,8 @@ use super::authorization::Caller;
 use super::call::Call;
 use super::http::{Response, Status};
 use super::routes::Site;
-use ringkeeper_status::Needs;
-use ringkeeper_status::metrics::{self, prometheus};
+use ringkeeper_monitoring::Needs;
+use ringkeeper_monitoring::metrics::{self, prometheus};
 
 pub(super) fn handle(site: Site, call: Call<'_>) -> Response {
     // The metrics port has a trust store of its own, whose CAs must not be able to issue the identities of ACLs.

@@ -5,7 +5,7 @@ use super::http::{Body, Response, Status, Upload};
 use super::rejection::Rejection;
 use super::snapshot::{SnapshotFile, take_snapshot};
 use crate::internal_session::{InternalSession, InternalSessionError};
-use ringkeeper_status::Needs;
+use ringkeeper_monitoring::Needs;
 
 /// Permanently stops the service of the whole ensemble, so that ZooKeeper can continue with its data. Also returns `Ok`
 /// if the internal session is lost or cannot be opened: only `has_ended` in the status confirms the stop.

@@ -9,7 +9,7 @@ use super::rejection::Rejection;
 use crate::executor::AdminCommand;
 use ringkeeper_core::frontend::AuditOutcome;
 use ringkeeper_core::ids::Zxid;
-use ringkeeper_status::{Needs, ServerStatus};
+use ringkeeper_monitoring::{Needs, ServerStatus};
 use ringkeeper_txnlog::disk::open_without_read_ahead;
 use ringkeeper_txnlog::snapshot::snapshot_name;
 use serde_json::Value;
@@ -112,7 +112,7 @@ fn covering_snapshot(at_request: &ServerStatus, current: &ServerStatus) -> Optio
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ringkeeper_status::{StorageStatus, TreeStatus};
+    use ringkeeper_monitoring::{StorageStatus, TreeStatus};
 
     #[test]
     fn snapshot_older_than_the_request_is_not_accepted() {

@@ -11,7 +11,7 @@ use crate::takeover::decision::{DecisionState, Progress, Vote};
 use crate::takeover::receipt::{MAX_RECEIPT_BYTES, Receipt};
 use crate::takeover::record::Record;
 use crate::takeover::requests::RequestError;
-use ringkeeper_status::Needs;
+use ringkeeper_monitoring::Needs;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use tracing::info;

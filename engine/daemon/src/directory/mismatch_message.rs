@@ -5,7 +5,7 @@ use super::pairing::PairMismatch;
 use super::storage_dirs::StorageDirs;
 use ringkeeper_config::exit::Status;
 use ringkeeper_config::{Config, UnusablePath, keys};
-use ringkeeper_node::OnCorruption;
+use ringkeeper_event_loop::OnCorruption;
 
 /// Returns the message for the operator.
 pub(super) fn describe(mismatch: &PairMismatch, config: &Config, dirs: &StorageDirs) -> UnusablePath {

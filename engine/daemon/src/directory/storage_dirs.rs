@@ -5,7 +5,7 @@ use super::identity::record_start;
 use super::mounts::{is_volatile_mount_point, unmounted_fstab_entry};
 use super::pairing::{PairMismatch, Pairing, check_pair};
 use ringkeeper_config::Config;
-use ringkeeper_node::OnCorruption;
+use ringkeeper_event_loop::OnCorruption;
 use ringkeeper_offline::Directories;
 use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::disk::{ViewDisk, is_full};

@@ -9,11 +9,11 @@ use crate::reload::Live;
 use crate::tls::CertificateNames;
 use parking_lot::Mutex;
 use ringkeeper_config::{Data, Ensemble};
+use ringkeeper_event_loop::ReplicaIo;
+use ringkeeper_monitoring::AdminMetrics;
+use ringkeeper_monitoring::four_letter::Environment;
+use ringkeeper_monitoring::metrics::QuantileWindow;
 use ringkeeper_net::TlsEndpoint;
-use ringkeeper_node::ReplicaIo;
-use ringkeeper_status::AdminMetrics;
-use ringkeeper_status::four_letter::Environment;
-use ringkeeper_status::metrics::QuantileWindow;
 use std::sync::Arc;
 
 /// Settings, services and features that all executors of a server share.

@@ -4,8 +4,8 @@ use ringkeeper_core::frontend::{Frontend, FrontendMeasures, FrontendStats, HotPa
 use ringkeeper_core::ids::Instant;
 use ringkeeper_core::jute::clickhouse::Features;
 use ringkeeper_core::work::{self, Work};
+use ringkeeper_monitoring::{ExecutorLoad, Latency, Needs, ServerStatus};
 use ringkeeper_net::SocketStats;
-use ringkeeper_status::{ExecutorLoad, Latency, Needs, ServerStatus};
 
 /// Counters of one or more executors with clients.
 #[derive(Debug, Default)]

@@ -9,7 +9,7 @@ use ringkeeper_core::memory::{MemoryLimits, PressureReport};
 use ringkeeper_core::peer::ConsoleMessage;
 use ringkeeper_core::replica::{CopyReport, Input};
 use ringkeeper_core::tree::Tree;
-use ringkeeper_status::{ClientLoad, Needs, ServerStatus, TakeoverMetrics};
+use ringkeeper_monitoring::{ClientLoad, Needs, ServerStatus, TakeoverMetrics};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::io;

@@ -1,4 +1,4 @@
-//! Starts and stops executors. On each, a `Worker` drives the iterations of a [`ringkeeper_node::EventLoop`].
+//! Starts and stops executors. On each, a `Worker` drives the iterations of a [`ringkeeper_event_loop::EventLoop`].
 
 mod assigned_ports;
 mod background_listen;
@@ -45,10 +45,10 @@ use race::{Either, race};
 use recovery::{RecoveredServer, recover_server};
 use ringkeeper_core::frontend::FrontendConfig;
 use ringkeeper_core::replica::ReplicaConfig;
+use ringkeeper_event_loop::{ClientLoop, Clock as _, EventLoop, Halted, REPLICA, TICK};
 use ringkeeper_host::clock::Clock;
 use ringkeeper_net::links::{Admission, LinkSasl, LinksConfig};
 use ringkeeper_net::{Listening, SocketsConfig};
-use ringkeeper_node::{ClientLoop, Clock as _, EventLoop, Halted, REPLICA, TICK};
 use ringkeeper_runtime::{Executor, Runtime, Task, spawn_local};
 use std::rc::Rc;
 use std::sync::Arc;

@@ -10,10 +10,10 @@ use ringkeeper_core::ids::Epochs;
 use ringkeeper_core::link_rules::Trust;
 use ringkeeper_core::replica::{Replica, ReplicaConfig};
 use ringkeeper_core::voters::ServerSet;
+use ringkeeper_event_loop::{Clock as _, Queues, ReplicaLoop};
 use ringkeeper_host::clock::Clock;
+use ringkeeper_monitoring::Loaded;
 use ringkeeper_net::Listening;
-use ringkeeper_node::{Clock as _, Queues, ReplicaLoop};
-use ringkeeper_status::Loaded;
 use std::sync::Arc;
 use std::time::Instant;
 

@@ -7,15 +7,15 @@ use ringkeeper_core::replica::ReplicaStatus;
 use ringkeeper_core::text::{GROWTH_PREFIX, HIDDEN_PATH, escape_controls};
 use ringkeeper_core::tree::{FORMAT_LEVEL, Tree};
 use ringkeeper_core::zab::RoleChange;
+use ringkeeper_event_loop::ReplicaIo;
 use ringkeeper_host::clock::{self, Readings};
-use ringkeeper_net::TlsEndpoint;
-use ringkeeper_node::ReplicaIo;
-use ringkeeper_runtime::Runtime;
-use ringkeeper_status::metrics::{extra_mntr_lines, resident_bytes};
-use ringkeeper_status::{
+use ringkeeper_monitoring::metrics::{extra_mntr_lines, resident_bytes};
+use ringkeeper_monitoring::{
     ClientsStatus, ConsensusStatus, Deadlines, Descriptors, Directories, LeaderChangeTimes, Measurements, Members,
     Mode, Needs, ProcessStatus, ServerStatus, StorageStatus, TreeStatus,
 };
+use ringkeeper_net::TlsEndpoint;
+use ringkeeper_runtime::Runtime;
 use std::sync::Arc;
 
 /// Number of parents whose sequence counters are reported.

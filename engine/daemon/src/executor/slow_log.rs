@@ -3,9 +3,9 @@
 use ringkeeper_core::frontend::SlowRequest;
 use ringkeeper_core::ids::Instant;
 use ringkeeper_core::jute::OpCode;
-use ringkeeper_node::Stages;
-use ringkeeper_status::metrics::op_name;
-use ringkeeper_status::{Clocks, SlowEntry, named_stages};
+use ringkeeper_event_loop::Stages;
+use ringkeeper_monitoring::metrics::op_name;
+use ringkeeper_monitoring::{Clocks, SlowEntry, named_stages};
 use std::collections::VecDeque;
 use std::time::Duration;
 

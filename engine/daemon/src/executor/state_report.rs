@@ -2,7 +2,7 @@
 //! and of each thread. The server keeps running.
 
 use super::queries::Executors;
-use ringkeeper_status::{Needs, ServerStatus};
+use ringkeeper_monitoring::{Needs, ServerStatus};
 use signal_hook::consts::SIGQUIT;
 use signal_hook::iterator::Signals;
 use std::path::Path;

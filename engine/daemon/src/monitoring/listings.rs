@@ -10,8 +10,8 @@ use ringkeeper_core::replica::{DeadlineCursor, ListedDeadline};
 use ringkeeper_core::tree::{EphemeralCursor, ListedSession, NamespaceCursor, Usage};
 use ringkeeper_core::watch::WatchCursor;
 use ringkeeper_core::work::{self, Budget};
-use ringkeeper_node::REPLICA;
-use ringkeeper_status::{
+use ringkeeper_event_loop::REPLICA;
+use ringkeeper_monitoring::{
     Connection, Deadlines, MemoryUse, Namespace, Needs, Reset, ServerStatus, WatchCounts, Watches,
 };
 use std::collections::{BTreeMap, HashSet};

@@ -13,7 +13,7 @@ use crate::executor::{Executors, ServerContext, StartProgress};
 use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_core::work::{self, Budget};
-use ringkeeper_status::ServerStatus;
+use ringkeeper_monitoring::ServerStatus;
 use std::sync::Arc;
 
 /// Serves the four-letter words that would block an executor.

@@ -14,7 +14,7 @@ use ringkeeper_core::acl::{Id, allows, perms};
 use ringkeeper_core::listing::{Slice, path_work};
 use ringkeeper_core::tree::{ChildCursor, Tree};
 use ringkeeper_core::work::{self, Budget, Work};
-use ringkeeper_status::ServerStatus;
+use ringkeeper_monitoring::ServerStatus;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

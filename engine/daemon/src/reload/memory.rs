@@ -4,8 +4,8 @@
 use super::allocator::Allocator;
 use parking_lot::Mutex;
 use ringkeeper_core::memory::{Contents, MemoryBound, MemoryLimits, Pressure, PressureReport};
+use ringkeeper_monitoring::MemoryUse;
 use ringkeeper_net::ConnectionLimiter;
-use ringkeeper_status::MemoryUse;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use tracing::{error, info};

@@ -3,7 +3,7 @@
 
 use ringkeeper_core::allowances::ExhaustedPath;
 use ringkeeper_core::frontend::LargestWatcher;
-use ringkeeper_status::MemoryUse;
+use ringkeeper_monitoring::MemoryUse;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

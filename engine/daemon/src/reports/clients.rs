@@ -4,7 +4,7 @@
 
 use ringkeeper_core::frontend::AddressUsage;
 use ringkeeper_core::work::Work;
-use ringkeeper_status::ClientLoad;
+use ringkeeper_monitoring::ClientLoad;
 use std::collections::{HashMap, VecDeque};
 use std::net::IpAddr;
 use std::time::{Duration, Instant};

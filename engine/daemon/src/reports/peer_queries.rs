@@ -1,7 +1,7 @@
 //! The wire format of the queries that one server's console sends to the others, including the responses.
 
 use super::sessions::{Connected, SessionQuery};
-use ringkeeper_status::ClientLoad;
+use ringkeeper_monitoring::ClientLoad;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

@@ -3,9 +3,9 @@
 use crate::directory::{Owner, StorageDirs};
 use ringkeeper_config::values::parse_purge_interval;
 use ringkeeper_config::{Config, keys};
+use ringkeeper_event_loop::OnCorruption;
 use ringkeeper_host::cgroup;
 use ringkeeper_host::procfs::{Files as _, Host, field_bytes};
-use ringkeeper_node::OnCorruption;
 use ringkeeper_txnlog::config::{DriverKind, LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::recovery_progress::RecoveryProgress;
 use std::sync::Arc;

@@ -10,7 +10,7 @@ use anyhow::Context as _;
 use ringkeeper_config::Origin;
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_core::replica::Input;
-use ringkeeper_node::REPLICA;
+use ringkeeper_event_loop::REPLICA;
 use std::time::{Duration, Instant};
 use tracing::{info, warn};
 

@@ -5,7 +5,7 @@ use super::decision::{DecisionState, Progress};
 use super::ids::is_successor;
 use super::log_end::is_epoch_start;
 use super::{Shared, Takeover};
-use ringkeeper_status::{TakeoverMetrics, TakeoverStage};
+use ringkeeper_monitoring::{TakeoverMetrics, TakeoverStage};
 use serde_json::{Value, json};
 use std::sync::atomic::Ordering;
 

@@ -59,7 +59,7 @@ pub fn check_snapshot(path: &Path) -> anyhow::Result<()> {
 /// As [`check_snapshot`], for a file that has a snapshot's name. The digest is checked too, because a server with
 /// corrupt memory can write a wrong state with valid checksums.
 pub(crate) fn verify_snapshot(disk: &dyn Disk, name: &str) -> anyhow::Result<()> {
-    match ringkeeper_node::verify_state(&SnapshotReader::open(disk, name)?) {
+    match ringkeeper_event_loop::verify_state(&SnapshotReader::open(disk, name)?) {
         Err(OpenError::Rejected(reason)) => anyhow::bail!("{name} cannot be loaded: {reason}"),
         verified => Ok(verified?),
     }

@@ -5,7 +5,7 @@ use crate::memory::{MemoryGuard, ensure_snapshot_fits};
 use anyhow::Context as _;
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_core::tree::{Applied, Tree};
-use ringkeeper_node::recover_within;
+use ringkeeper_event_loop::recover_within;
 use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::disk::ViewDisk;
 use ringkeeper_txnlog::epochs::{self, Epochs};

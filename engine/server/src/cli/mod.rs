@@ -34,7 +34,7 @@ use help::reflow_help;
 use ringkeeper_config::exit::{self, Status};
 use ringkeeper_connect::without_secrets;
 use ringkeeper_core::text::escape_controls_in_lines;
-use ringkeeper_status::version;
+use ringkeeper_monitoring::version;
 use setting_flags::with_common_settings;
 use std::ffi::OsString;
 use std::io::{self, Write};

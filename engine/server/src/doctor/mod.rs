@@ -91,7 +91,7 @@ impl Report {
     fn from_facts(facts: Facts) -> Report {
         let findings = rules::findings(&facts);
         let recommendation = recommend::recommend(&facts);
-        Report { version: ringkeeper_status::version::long(), findings, recommendation, facts }
+        Report { version: ringkeeper_monitoring::version::long(), findings, recommendation, facts }
     }
 
     pub(crate) fn highest_severity(&self) -> Severity {

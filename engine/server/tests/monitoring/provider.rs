@@ -7,7 +7,7 @@ use crate::support::http::get;
 use crate::support::server::ADMIN;
 use std::collections::{BTreeMap, BTreeSet};
 
-const LIST: &str = include_str!("../../../status/src/metrics/provider.txt");
+const LIST: &str = include_str!("../../../monitoring/src/metrics/provider.txt");
 
 /// Type and labels by name. Quantiles are labels with their values.
 type Metrics<'a> = BTreeMap<&'a str, (&'a str, BTreeSet<&'a str>)>;

@@ -4,7 +4,7 @@ use crate::codec;
 use crate::server::Output;
 use ringkeeper_core::ids::{ConnId, Instant, Zxid};
 use ringkeeper_core::jute::{OpCode, Reconfig, Request};
-use ringkeeper_node::EventLoop;
+use ringkeeper_event_loop::EventLoop;
 
 /// Sessions must outlast every pause, because the client sends no pings.
 pub(super) const SESSION_TIMEOUT_MS: i32 = 60_000;

@@ -8,7 +8,7 @@ use crate::trace::{MS, SECOND};
 use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::tree::{Corruption, Tree};
 use ringkeeper_core::zab::RoleChange;
-use ringkeeper_node::Recovered;
+use ringkeeper_event_loop::Recovered;
 use ringkeeper_txnlog::config::Durability;
 use std::time::Duration;
 

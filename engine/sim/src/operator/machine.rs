@@ -14,7 +14,7 @@ use ringkeeper_core::prepare::PrepareConfig;
 use ringkeeper_core::replica::{Input, LogSinceSnapshot, ReconfigConfig, ReplicaConfig};
 use ringkeeper_core::tree::Tree;
 use ringkeeper_core::zab::{FormerEnsembles, Quorum, Timing};
-use ringkeeper_node::{Clock, Halted, REPLICA, Recovered};
+use ringkeeper_event_loop::{Clock, Halted, REPLICA, Recovered};
 use ringkeeper_txnlog::config::{Durability, LogConfig};
 use ringkeeper_txnlog::sim::{Rng, SimDisk};
 use ringkeeper_txnlog::snapshot::{Origin, SnapshotHead};

@@ -6,7 +6,7 @@ use ringkeeper_core::relocation::peer_addresses;
 use ringkeeper_core::replica::Input;
 use ringkeeper_core::voters::ServerSet;
 use ringkeeper_core::zab::Message;
-use ringkeeper_node::PeerLinks;
+use ringkeeper_event_loop::PeerLinks;
 use std::cell::{RefCell, RefMut};
 use std::collections::BTreeMap;
 use std::rc::Rc;

@@ -3,7 +3,7 @@
 
 use crate::trace::{MS, SECOND, Time};
 use ringkeeper_core::ids::{Instant, WallMs};
-use ringkeeper_node::Clock;
+use ringkeeper_event_loop::Clock;
 
 /// The wall clock at the beginning of the simulation.
 const WALL_START: i64 = 1_800_000_000_000;

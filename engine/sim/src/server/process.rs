@@ -6,7 +6,7 @@ use ringkeeper_core::frontend::FrontendConfig;
 use ringkeeper_core::ids::{ConnId, Instant};
 use ringkeeper_core::replica::{Replica, ReplicaStatus};
 use ringkeeper_core::tree::Tree;
-use ringkeeper_node::{
+use ringkeeper_event_loop::{
     ClientLoop, Clock, EventLoop, Halted, Queues, REPLICA, ReplicaLoop, Slots, TickSchedule, TreeGuard,
 };
 use ringkeeper_txnlog::sim::SimDevice;

@@ -1,7 +1,7 @@
 //! Recovery from a simulated disk.
 
 use ringkeeper_core::ids::Instant;
-use ringkeeper_node::{OnCorruption, Recovered, recover_for_ensemble, recover_or_discard};
+use ringkeeper_event_loop::{OnCorruption, Recovered, recover_for_ensemble, recover_or_discard};
 use ringkeeper_txnlog::Log;
 use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::error::OpenError;

@@ -9,7 +9,7 @@ use ringkeeper_core::frontend::Frontend;
 use ringkeeper_core::ids::ConnId;
 use ringkeeper_core::subtree::Subtree;
 use ringkeeper_core::tree::Tree;
-use ringkeeper_node::{Clock as _, REPLICA};
+use ringkeeper_event_loop::{Clock as _, REPLICA};
 use std::collections::{BTreeMap, VecDeque};
 
 /// A message between a client and its server takes about this.

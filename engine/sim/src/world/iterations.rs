@@ -9,12 +9,12 @@ use crate::server::{Executor, Process};
 use crate::trace::{MS, SECOND, Time, US};
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_core::zab::RoleChange;
-use ringkeeper_node::{Clock as _, EventLoop, REPLICA};
+use ringkeeper_event_loop::{Clock as _, EventLoop, REPLICA};
 use ringkeeper_txnlog::disk::is_full;
 use ringkeeper_txnlog::error::OpenError;
 use ringkeeper_txnlog::sim::{CrashStyle, SimDisk, Waiting};
 
-pub(super) const TICK: Time = ringkeeper_node::TICK.as_nanos() as Time;
+pub(super) const TICK: Time = ringkeeper_event_loop::TICK.as_nanos() as Time;
 /// A process that has ended by itself is started again after this.
 const RESTART: Time = 40 * MS;
 

@@ -10,7 +10,7 @@ use crate::plan::{Growth, LIMITED_FROM, MemoryPlan, Peak};
 use crate::trace::{MS, Time};
 use ringkeeper_core::memory::{Contents, MemoryBound, MemoryLimits, Pressure, PressureReport};
 use ringkeeper_core::zab::RoleChange;
-use ringkeeper_node::REPLICA;
+use ringkeeper_event_loop::REPLICA;
 use std::collections::VecDeque;
 
 /// Bytes of the model for each byte of a simulated tree. The limits are then of an ordinary size, and the runs short.

@@ -14,7 +14,7 @@ use ringkeeper_core::replica::{ReconfigConfig, ReplicaConfig};
 use ringkeeper_core::session::PasswordKey;
 use ringkeeper_core::voters::VoterSet;
 use ringkeeper_core::zab::{Quorum, RoleChange};
-use ringkeeper_node::{Clock as _, Watchdog};
+use ringkeeper_event_loop::{Clock as _, Watchdog};
 use ringkeeper_txnlog::config::LogConfig;
 use ringkeeper_txnlog::epochs;
 use ringkeeper_txnlog::error::OpenError;

@@ -5,7 +5,7 @@
 use super::{Event, World};
 use crate::trace::{MS, Time, US};
 use ringkeeper_core::zab::{Message, RoleChange};
-use ringkeeper_node::{Clock as _, EventLoop, WatchdogAction};
+use ringkeeper_event_loop::{Clock as _, EventLoop, WatchdogAction};
 
 impl World {
     pub(super) fn pause(&mut self, at: usize, time: Time) {

@@ -14,7 +14,7 @@ use ringkeeper_config::keys;
 use ringkeeper_core::acl::{Acl, Id, Schemes, fixup};
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::jute::{Create, List, OpCode, PREFIX_LEN, Request, Response, SetData, append_request};
-use ringkeeper_status::ServerStatus;
+use ringkeeper_monitoring::ServerStatus;
 use serde::Deserialize;
 use serde_json::json;
 use std::time::Duration;

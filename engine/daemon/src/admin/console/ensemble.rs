@@ -9,7 +9,7 @@ use ringkeeper_config::Member;
 use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::membership::{Membership, address};
 use ringkeeper_core::voters::VoterSet;
-use ringkeeper_status::{Members, Mode, Needs};
+use ringkeeper_monitoring::{Members, Mode, Needs};
 use serde_json::json;
 use std::net::IpAddr;
 use std::time::Duration;

@@ -4,7 +4,7 @@ use super::acl::LETTERS;
 use super::{ConsoleRequest, Rejection};
 use ringkeeper_config::keys;
 use ringkeeper_core::acl::{AclRef, Id, allows};
-use ringkeeper_status::ServerStatus;
+use ringkeeper_monitoring::ServerStatus;
 
 /// A user's identities, and whether the server checks ACLs at all.
 #[derive(Debug, Clone)]

@@ -8,7 +8,7 @@ use crate::monitoring::visibility::Viewer;
 use crate::reports::{PeerResponse, QueryKind};
 use ringkeeper_config::keys;
 use ringkeeper_core::tree::Usage;
-use ringkeeper_status::{ClientLoad, Needs};
+use ringkeeper_monitoring::{ClientLoad, Needs};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 

@@ -9,7 +9,7 @@ use ringkeeper_core::ids::{Stat, Zxid};
 use ringkeeper_core::listing::path_work;
 use ringkeeper_core::tree::{Kind, Tree};
 use ringkeeper_core::work::{Budget, Work};
-use ringkeeper_status::{Needs, ServerStatus};
+use ringkeeper_monitoring::{Needs, ServerStatus};
 use serde_json::{Value, json};
 
 /// Cost of checking and copying one entry of an ACL.

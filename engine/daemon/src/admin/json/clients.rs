@@ -2,8 +2,8 @@
 
 use crate::admin::command_io::{CommandInput, Fields};
 use ringkeeper_core::ids::{SessionId, WallMs};
-use ringkeeper_status::four_letter;
-use ringkeeper_status::{Connection, ConnectionSession, Mode};
+use ringkeeper_monitoring::four_letter;
+use ringkeeper_monitoring::{Connection, ConnectionSession, Mode};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 

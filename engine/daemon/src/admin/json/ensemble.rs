@@ -4,7 +4,7 @@ use crate::admin::command_io::{CommandInput, Fields};
 use ringkeeper_config::Member;
 use ringkeeper_config::address::address;
 use ringkeeper_core::zab::RoleChange;
-use ringkeeper_status::{Members, ServerStatus};
+use ringkeeper_monitoring::{Members, ServerStatus};
 use serde_json::{Value, json};
 
 pub(in crate::admin) fn leader(input: &CommandInput<'_>) -> Fields {

@@ -3,7 +3,7 @@
 use crate::admin::command_io::{CommandInput, Fields};
 use ringkeeper_config::keys;
 use ringkeeper_core::frontend::SAMPLE;
-use ringkeeper_status::json::{hot, slow};
+use ringkeeper_monitoring::json::{hot, slow};
 use serde_json::json;
 
 /// Returns the last slow requests, newest first.

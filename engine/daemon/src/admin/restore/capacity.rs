@@ -4,9 +4,9 @@ use crate::admin::context::AdminContext;
 use crate::admin::http::Status;
 use crate::admin::rejection::Rejection;
 use crate::reports::STALE_AFTER;
+use ringkeeper_monitoring::MemoryUse;
 use ringkeeper_offline::Directories;
 use ringkeeper_offline::reserve::Reserve;
-use ringkeeper_status::MemoryUse;
 
 /// Bytes of a znode in a snapshot, without its name and data.
 const STORED_ZNODE_BYTES: u64 = 85;

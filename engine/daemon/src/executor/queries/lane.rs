@@ -1,7 +1,7 @@
 //! Classifies expensive monitoring requests, to limit how many run concurrently.
 
 use super::status::AdminCommand;
-use ringkeeper_status::{Needs, Reset};
+use ringkeeper_monitoring::{Needs, Reset};
 
 /// Kind of a request that needs a thread of its own. Requests of one kind run one at a time, which bounds threads and
 /// memory; none waits for a request of another kind.

@@ -5,7 +5,7 @@ use ringkeeper_core::frontend::Frontend;
 use ringkeeper_core::listing::Slice;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_core::work::{self, Budget};
-use ringkeeper_node::{EventLoop, REPLICA};
+use ringkeeper_event_loop::{EventLoop, REPLICA};
 use std::sync::mpsc::channel;
 use std::time::Duration;
 

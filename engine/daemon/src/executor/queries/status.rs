@@ -3,7 +3,7 @@
 use super::block_on::block_on;
 use crate::executor::frontend_status::FrontendStatus;
 use crossbeam::queue::SegQueue;
-use ringkeeper_status::{Needs, Reset, ServerStatus};
+use ringkeeper_monitoring::{Needs, Reset, ServerStatus};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;

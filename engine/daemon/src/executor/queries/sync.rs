@@ -1,7 +1,7 @@
 //! Waits until this server has applied every write that the ensemble has acknowledged.
 
 use super::{Executors, View};
-use ringkeeper_node::REPLICA;
+use ringkeeper_event_loop::REPLICA;
 use ringkeeper_offline::backup::heartbeat::SYNC_TIMEOUT;
 use std::time::{Duration, Instant};
 

@@ -8,7 +8,7 @@ use crate::executor::TICK;
 use ringkeeper_core::ids::{Instant, SessionId};
 use ringkeeper_core::work::{Cause, Work};
 use ringkeeper_host::clock::thread_time;
-use ringkeeper_status::ExecutorLoad;
+use ringkeeper_monitoring::ExecutorLoad;
 use std::time::Duration;
 use tracing::warn;
 

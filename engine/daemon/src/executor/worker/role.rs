@@ -13,7 +13,7 @@ use std::rc::Rc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
 /// What a worker does besides serving clients. Its constructors pair each role with the matching
-/// [`ringkeeper_node::EventLoop`].
+/// [`ringkeeper_event_loop::EventLoop`].
 pub(super) enum Role {
     Replica(ReplicaState),
     /// A standalone server has no links to probe.

@@ -4,8 +4,8 @@ use super::Worker;
 use super::role::{LinkProbe, Role};
 use ringkeeper_core::frontend::Frontend;
 use ringkeeper_core::ids::ConnId;
+use ringkeeper_event_loop::{Clock as _, EventLoop};
 use ringkeeper_net::{Frames, Service};
-use ringkeeper_node::{Clock as _, EventLoop};
 use ringkeeper_runtime::spawn_local;
 use std::net::SocketAddr;
 

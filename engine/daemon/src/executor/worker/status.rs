@@ -5,8 +5,8 @@ use super::iterations::Phase;
 use crate::executor::frontend_status::FrontendStatus;
 use crate::executor::queries::{AdminCommand, StatusPart, StatusQuery, View};
 use ringkeeper_core::work::{self, Work};
-use ringkeeper_node::{Clock as _, EventLoop, REPLICA, executor_name};
-use ringkeeper_status::{ExecutorLoad, Reset};
+use ringkeeper_event_loop::{Clock as _, EventLoop, REPLICA, executor_name};
+use ringkeeper_monitoring::{ExecutorLoad, Reset};
 
 /// Cost of copying the counters and histograms of an executor.
 const STATUS_QUERY_COST: Work = 20_000;

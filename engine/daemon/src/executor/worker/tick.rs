@@ -4,8 +4,8 @@ use super::Worker;
 use ringkeeper_core::frontend::Frontend;
 use ringkeeper_core::memory::Budgets;
 use ringkeeper_core::replica::Input;
+use ringkeeper_event_loop::{Clock as _, EventLoop, ReplicaLoop};
 use ringkeeper_net::MemoryLimits;
-use ringkeeper_node::{Clock as _, EventLoop, ReplicaLoop};
 use tracing::error;
 
 /// Longest data of a znode, whatever `jute.maxbuffer` allows.

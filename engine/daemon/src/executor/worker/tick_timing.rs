@@ -3,8 +3,8 @@
 use super::Worker;
 use crate::executor::race::{Either, race};
 use ringkeeper_core::ids::Instant;
+use ringkeeper_event_loop::{Clock as _, EventLoop, TickSchedule};
 use ringkeeper_net::Signal;
-use ringkeeper_node::{Clock as _, EventLoop, TickSchedule};
 use ringkeeper_runtime::sleep;
 use std::cell::{Cell, RefCell};
 

@@ -7,7 +7,7 @@ use crate::backup::{Reach, frames_file};
 use crate::source::TreeReader;
 use anyhow::Context as _;
 use ringkeeper_core::ids::{WallMs, Zxid};
-use ringkeeper_node::WRITE_BACK;
+use ringkeeper_event_loop::WRITE_BACK;
 
 /// Later than every transaction.
 const NO_TIME_LIMIT: WallMs = WallMs(i64::MAX);

@@ -20,7 +20,7 @@ use ringkeeper_config::{Inputs, Problems, Settings, user_file};
 use ringkeeper_core::ids::WallMs;
 use ringkeeper_core::text::escape_controls_in_lines;
 use ringkeeper_host::date;
-use ringkeeper_status::version;
+use ringkeeper_monitoring::version;
 use ringkeeper_top::health;
 use ringkeeper_top::in_parallel;
 use server::collect_from_server;

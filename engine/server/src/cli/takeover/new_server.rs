@@ -6,7 +6,7 @@ use ringkeeper_core::text::ErrorPhrase;
 use ringkeeper_daemon::takeover::decision::DecisionState;
 use ringkeeper_daemon::takeover::ids::is_successor;
 use ringkeeper_daemon::takeover::status::lag;
-use ringkeeper_status::TakeoverStage;
+use ringkeeper_monitoring::TakeoverStage;
 use serde_json::Value;
 
 /// The `state` of a server without `takeover.from`. Other servers report the name of their stage.

@@ -4,7 +4,7 @@ use super::new_server::{NewServer, ids_field, replication_lag, zxid_field};
 use super::output::format_ids;
 use super::survey::Survey;
 use ringkeeper_core::takeover::committed;
-use ringkeeper_status::TakeoverStage;
+use ringkeeper_monitoring::TakeoverStage;
 use serde_json::Value;
 use std::collections::BTreeSet;
 

@@ -9,7 +9,7 @@ use ringkeeper_daemon::takeover::fence::{OldServer, STOP_TIMEOUT};
 use ringkeeper_daemon::takeover::log_end::{HistoryMatch, LogEnd};
 use ringkeeper_daemon::takeover::members::{OldMembers, resolve_and_compare};
 use ringkeeper_daemon::takeover::receipt::MAX_RECEIPT_BYTES;
-use ringkeeper_status::TakeoverStage;
+use ringkeeper_monitoring::TakeoverStage;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 

@@ -7,7 +7,7 @@ use super::requests::fetch_status;
 use super::survey::Survey;
 use clap::{ArgAction, Args};
 use ringkeeper_core::text::escape_controls_in_lines;
-use ringkeeper_status::TakeoverStage;
+use ringkeeper_monitoring::TakeoverStage;
 use serde_json::{Value, json};
 use std::process::ExitCode;
 

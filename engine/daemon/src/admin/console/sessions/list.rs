@@ -6,7 +6,7 @@ use crate::admin::context::StatusError;
 use crate::reports::{Connected, PeerResponse, QueryKind, SessionOrder, SessionQuery};
 use ringkeeper_core::ids::SessionId;
 use ringkeeper_core::tree::ListedSession;
-use ringkeeper_status::Needs;
+use ringkeeper_monitoring::Needs;
 use serde_json::json;
 use std::collections::BTreeMap;
 

@@ -14,8 +14,8 @@ use ringkeeper_core::ids::{Epoch, ServerId, Zxid};
 use ringkeeper_core::replica::ReplicaMeasures;
 use ringkeeper_core::tree::NamespaceQuota;
 use ringkeeper_core::zab::{LearnerStatus, RoleChange};
+use ringkeeper_event_loop::{Learner, ReplicaIoStats, RoleStats, StageStats};
 use ringkeeper_net::SocketStats;
-use ringkeeper_node::{Learner, ReplicaIoStats, RoleStats, StageStats};
 use ringkeeper_txnlog::writer::LogMetrics;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -305,7 +305,7 @@ fn leader_with_all_metrics() -> ServerStatus {
     let phase = Duration::from_millis(1);
     let change = LeaderChangeTimes { noticed_us: 1, elect: phase, synchronise: phase, first_commit: Some(phase) };
     let space = ringkeeper_txnlog::disk::Space { free: 2, total: 3, free_inodes: None, device: 1, is_in_memory: false };
-    let disks = [Some(ringkeeper_node::DiskUse { space, reserve: 1 }); 2];
+    let disks = [Some(ringkeeper_event_loop::DiskUse { space, reserve: 1 }); 2];
     ServerStatus {
         storage: crate::StorageStatus { disks, ..leader().storage },
         measures: Box::new(measures),
@@ -356,7 +356,7 @@ fn the_page_in_the_repository_is_current() {
     let stored = std::fs::read_to_string(&path).unwrap_or_default();
     assert!(
         stored == current_page(),
-        "docs/reference/metrics.md is not current: run `WRITE_DOCS=1 cargo test -p ringkeeper-status metrics`"
+        "docs/reference/metrics.md is not current: run `WRITE_DOCS=1 cargo test -p ringkeeper-monitoring metrics`"
     );
 }
 

@@ -8,7 +8,7 @@ use ringkeeper_core::histogram::Histogram;
 use ringkeeper_core::jute::OpCode;
 use ringkeeper_core::watch::EventType;
 use ringkeeper_core::zab::RoleChange;
-use ringkeeper_node::{DiskUse, Learner};
+use ringkeeper_event_loop::{DiskUse, Learner};
 use ringkeeper_runtime::Runtime;
 
 pub fn families(server: &ServerStatus) -> Vec<Family> {

@@ -3,8 +3,8 @@
 use super::takeover::TakeoverMetrics;
 use ringkeeper_core::frontend::{FrontendMeasures, LimitCounts};
 use ringkeeper_core::histogram::Histogram;
+use ringkeeper_event_loop::{Recovered, ReplicaIoStats};
 use ringkeeper_net::SocketStats;
-use ringkeeper_node::{Recovered, ReplicaIoStats};
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! An entry in the list of slow requests.
 
 use ringkeeper_core::ids::{SessionId, WallMs, Zxid};
-use ringkeeper_node::Stages;
+use ringkeeper_event_loop::Stages;
 use std::net::SocketAddr;
 use std::time::Duration;
 

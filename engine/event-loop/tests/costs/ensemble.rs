@@ -10,7 +10,7 @@ use ringkeeper_core::replica::{Input, Replica, ReplicaConfig};
 use ringkeeper_core::session::PasswordKey;
 use ringkeeper_core::shared_bytes::{Shareable, SharedBytes};
 use ringkeeper_core::zab::{Message, Quorum, RoleChange};
-use ringkeeper_node::{
+use ringkeeper_event_loop::{
     ClientLoop, Clock, EventLoop, OnCorruption, PeerLinks, Queues, REPLICA, ReplicaLoop, recover_or_discard,
 };
 use ringkeeper_txnlog::Log;

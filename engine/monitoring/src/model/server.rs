@@ -13,7 +13,7 @@ use ringkeeper_core::progress::Progress;
 use ringkeeper_core::text::{Cause, NotServing};
 use ringkeeper_core::tree::{NamespaceQuota, Usage};
 use ringkeeper_core::zab::RoleChange;
-use ringkeeper_node::{DiskUse, Learner};
+use ringkeeper_event_loop::{DiskUse, Learner};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;

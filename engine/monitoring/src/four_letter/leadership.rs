@@ -3,7 +3,7 @@
 use crate::model::{Mode, ServerStatus};
 use ringkeeper_config::four_letter::Word;
 use ringkeeper_core::ids::ServerId;
-use ringkeeper_node::Learner;
+use ringkeeper_event_loop::Learner;
 
 impl ServerStatus {
     /// Returns the servers that may take the leadership because of this word, in ascending order of lag. For rqld, that
