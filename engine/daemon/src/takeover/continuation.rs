@@ -12,7 +12,7 @@ use super::receipt::Receipt;
 use ringkeeper_core::ids::{Epoch, Zxid};
 use ringkeeper_core::takeover::{Acceptor, Fences};
 use ringkeeper_core::zab::Completion;
-use ringkeeper_zookeeper_files::{Entry, Txn, TxnHeader, follows};
+use ringkeeper_zookeeper::{Entry, Txn, TxnHeader, follows};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Type of ZooKeeper's error transaction, which changes nothing.

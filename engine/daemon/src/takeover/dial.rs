@@ -5,7 +5,7 @@ use crate::sasl;
 use ringkeeper_config::{Config, Origin, OwnCredentials};
 use ringkeeper_core::sasl::Initiator;
 use ringkeeper_net::{TlsEndpoint, verify_hosts};
-use ringkeeper_zookeeper_observer::log_in;
+use ringkeeper_zookeeper::observer::log_in;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConnection, StreamOwned};
 use std::io::{self, Read, Write};

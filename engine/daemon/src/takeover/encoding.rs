@@ -4,7 +4,7 @@ use ringkeeper_core::frame::{FrameBatch, FrameBuf};
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_core::zab::CopyStep;
-use ringkeeper_zookeeper_files::{Entry, Txn, append_frame};
+use ringkeeper_zookeeper::{Entry, Txn, append_frame};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

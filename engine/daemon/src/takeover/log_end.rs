@@ -3,7 +3,7 @@
 use super::mark::Mark;
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_offline::zookeeper::ZooKeeperDirs;
-use ringkeeper_zookeeper_files::{Entry, Files as _, LogReader, log_zxid, snapshot_zxid};
+use ringkeeper_zookeeper::{Entry, Files as _, LogReader, log_zxid, snapshot_zxid};
 use std::collections::BTreeMap;
 use std::io::BufReader;
 

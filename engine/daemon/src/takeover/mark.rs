@@ -1,6 +1,6 @@
 //! Identifies points in ZooKeeper's history, so that a log can be compared with what was replicated.
 
-use ringkeeper_zookeeper_files::Entry;
+use ringkeeper_zookeeper::Entry;
 use serde::{Deserialize, Serialize};
 
 /// A point in the copied history, by which a fenced server's log is recognized.

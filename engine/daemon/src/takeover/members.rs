@@ -54,7 +54,7 @@ impl OldMembers {
     /// # Errors
     /// Ringkeeper cannot hold the sessions of one of the servers.
     pub fn check_ids(&self) -> anyhow::Result<()> {
-        Ok(self.servers.keys().copied().try_for_each(ringkeeper_zookeeper_files::check_server_id)?)
+        Ok(self.servers.keys().copied().try_for_each(ringkeeper_zookeeper::check_server_id)?)
     }
 
     pub fn voters(&self) -> BTreeSet<i64> {

@@ -3,7 +3,7 @@
 use super::dial::{Dialler, Stream};
 use anyhow::Context as _;
 use ringkeeper_config::Origin;
-use ringkeeper_zookeeper_observer::{Vote, find_leader, request_vote};
+use ringkeeper_zookeeper::observer::{Vote, find_leader, request_vote};
 use std::io;
 use std::net::TcpStream;
 use std::sync::atomic::{AtomicI64, Ordering};

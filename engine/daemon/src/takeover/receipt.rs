@@ -2,7 +2,7 @@
 
 use anyhow::Context as _;
 use ringkeeper_core::takeover::FenceId;
-use ringkeeper_zookeeper_files::Entry;
+use ringkeeper_zookeeper::Entry;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 

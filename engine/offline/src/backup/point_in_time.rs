@@ -7,7 +7,7 @@ use crate::describe::utc_time;
 use crate::zookeeper::ZooKeeperDirs;
 use anyhow::Context as _;
 use ringkeeper_core::ids::{WallMs, Zxid};
-use ringkeeper_zookeeper_files::{Files as _, LogReader, log_zxid, snapshot_zxid};
+use ringkeeper_zookeeper::{Files as _, LogReader, log_zxid, snapshot_zxid};
 use std::io::BufReader;
 
 /// Last transaction at or before a given time.

@@ -7,7 +7,7 @@ use super::{BackupDir, Reach, ServerHistory, frames_file, read_transactions};
 use crate::zookeeper::ZooKeeperDirs;
 use ringkeeper_core::ids::{SessionId, WallMs, Zxid};
 use ringkeeper_core::subtree::{Changes, History, Subtree, Write};
-use ringkeeper_zookeeper_files::{Files as _, LogReader, Txn, log_zxid};
+use ringkeeper_zookeeper::{Files as _, LogReader, Txn, log_zxid};
 use std::io::BufReader;
 
 /// A run of deletes is followed back for at least this time before the restore point.

@@ -5,7 +5,7 @@ use ringkeeper_core::frame::Frame;
 use ringkeeper_core::ids::{SessionId, WallMs};
 use ringkeeper_core::tree::Kind;
 use ringkeeper_core::txn::{self, TxnType, v1};
-use ringkeeper_zookeeper_files::{Entry, Txn};
+use ringkeeper_zookeeper::{Entry, Txn};
 use serde_json::{Value, json};
 
 /// Describes a transaction of Ringkeeper. If its body cannot be read, the type is `damaged`.

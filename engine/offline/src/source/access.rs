@@ -11,7 +11,7 @@ use ringkeeper_txnlog::epochs::{EPOCHS, Epochs};
 use ringkeeper_txnlog::error::OpenError;
 use ringkeeper_txnlog::format::{BLOCK, SegmentHeader, segment_sequence};
 use ringkeeper_txnlog::recovery::{Dirs, Loss};
-use ringkeeper_zookeeper_files::Finding;
+use ringkeeper_zookeeper::Finding;
 use std::fs::{File, TryLockError};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;

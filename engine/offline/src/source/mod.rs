@@ -21,7 +21,7 @@ use crate::zookeeper::{self, ZooKeeperDirs};
 use anyhow::Context as _;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_txnlog::snapshot::snapshot_zxid;
-use ringkeeper_zookeeper_files::Finding;
+use ringkeeper_zookeeper::Finding;
 use snapshot_file::zxid_in_header;
 use std::path::{Path, PathBuf};
 use zookeeper_snapshot::read_zookeeper_snapshot;
@@ -52,7 +52,7 @@ impl Source {
             });
         }
         let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
-        if ringkeeper_zookeeper_files::snapshot_zxid(&name).is_some() {
+        if ringkeeper_zookeeper::snapshot_zxid(&name).is_some() {
             return Ok(Source::ZooKeeperSnapshot(path.to_owned()));
         }
         if snapshot_zxid(&name).is_some() || zxid_in_header(path)?.is_some() {

@@ -12,7 +12,7 @@ use ringkeeper_txnlog::epochs::{self, Epochs};
 use ringkeeper_txnlog::error::OpenError;
 use ringkeeper_txnlog::recovery::{Dirs, Ignore, Loss, Recovery};
 use ringkeeper_txnlog::snapshot::SnapshotReader;
-use ringkeeper_zookeeper_files::Finding;
+use ringkeeper_zookeeper::Finding;
 use std::path::Path;
 
 /// The state that was recovered from a server's directories.

@@ -1,8 +1,8 @@
 //! Reads a single ZooKeeper snapshot file, without its transaction logs.
 
 use ringkeeper_core::tree::Tree;
-use ringkeeper_zookeeper_files as files;
-use ringkeeper_zookeeper_files::Finding;
+use ringkeeper_zookeeper as files;
+use ringkeeper_zookeeper::Finding;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;

@@ -4,7 +4,7 @@ use super::VERSION;
 use crate::files::names;
 use anyhow::Context as _;
 use ringkeeper_txnlog::epochs::EPOCHS;
-use ringkeeper_zookeeper_files::{log_zxid, snapshot_zxid};
+use ringkeeper_zookeeper::{log_zxid, snapshot_zxid};
 use std::path::{Path, PathBuf};
 
 /// Returns the directory with ZooKeeper's files. `dir` may be `version-2`, its parent, or a copy under another name.

@@ -6,7 +6,7 @@ use crate::files::{names, sync, write_atomically};
 use anyhow::Context as _;
 use ringkeeper_core::session::password;
 use ringkeeper_core::tree::Tree;
-use ringkeeper_zookeeper_files::write_snapshot;
+use ringkeeper_zookeeper::write_snapshot;
 use std::io::{self, Write};
 use std::path::Path;
 

@@ -13,7 +13,7 @@ use anyhow::Context as _;
 use detect::find_version_dir;
 use ringkeeper_core::ids::{Epoch, WallMs, Zxid};
 use ringkeeper_core::tree::Tree;
-use ringkeeper_zookeeper_files::{
+use ringkeeper_zookeeper::{
     FileError, Files, Finding, Loaded, REPAIRED_SUFFIX, Repairs, Report, into_tree, load, log_zxid, snapshot_zxid,
 };
 use std::fs::File;

@@ -4,7 +4,7 @@ use ringkeeper_config::key_type::parse_int;
 use ringkeeper_config::{keys, properties, units, user_file};
 use ringkeeper_core::tree::Tree;
 use ringkeeper_core::zookeeper_settings::{self, ValueSyntax};
-use ringkeeper_zookeeper_files::nodes;
+use ringkeeper_zookeeper::nodes;
 use std::path::Path;
 
 /// Default of `jute.maxbuffer`.

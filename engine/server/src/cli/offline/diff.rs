@@ -4,7 +4,7 @@ use super::tree::client_path;
 use ringkeeper_core::text::escape_controls;
 use ringkeeper_core::tree::{Node, Tree};
 use ringkeeper_offline::describe;
-use ringkeeper_zookeeper_files::nodes;
+use ringkeeper_zookeeper::nodes;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;

@@ -14,7 +14,7 @@ use ringkeeper_offline::describe::utc_time;
 use ringkeeper_offline::unfinished::Unfinished;
 use ringkeeper_offline::zookeeper::{Converted, ZooKeeperDirs};
 use ringkeeper_offline::{Directories, stop_marker};
-use ringkeeper_zookeeper_files::{DigestCheck, Report, advance_to_epoch};
+use ringkeeper_zookeeper::{DigestCheck, Report, advance_to_epoch};
 use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::process::ExitCode;

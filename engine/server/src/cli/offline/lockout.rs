@@ -4,7 +4,7 @@ use super::tree::client_path;
 use ringkeeper_core::acl::{Acl, perms};
 use ringkeeper_core::tree::Tree;
 use ringkeeper_offline::describe;
-use ringkeeper_zookeeper_files::nodes;
+use ringkeeper_zookeeper::nodes;
 use serde_json::{Value, json};
 
 /// ACL schemes that need no list of users on the server. Every other scheme, even a custom one, is counted as SASL.

@@ -12,7 +12,7 @@ use ringkeeper_offline::Directories;
 use ringkeeper_offline::describe;
 use ringkeeper_offline::source::{LogPart, verify_history};
 use ringkeeper_offline::zookeeper::{self, Unsupported, ZooKeeperDirs};
-use ringkeeper_zookeeper_files::{Files as _, Finding, snapshot_zxid};
+use ringkeeper_zookeeper::{Files as _, Finding, snapshot_zxid};
 use serde_json::json;
 use std::io::{self, BufWriter, Write};
 use std::path::PathBuf;

@@ -9,7 +9,7 @@ use ringkeeper_offline::source::LogPart;
 use ringkeeper_offline::zookeeper::{self, ZooKeeperDirs};
 use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::recovery::{Dirs, Recovery, ShortLog};
-use ringkeeper_zookeeper_files::{Files as _, LogEnd, LogReader, follows, log_zxid};
+use ringkeeper_zookeeper::{Files as _, LogEnd, LogReader, follows, log_zxid};
 use std::fs::File;
 use std::io;
 use std::path::PathBuf;

@@ -37,7 +37,7 @@ pub(super) mod tree;
 use super::Failure;
 use clap::Subcommand;
 use ringkeeper_txnlog::error::OpenError;
-use ringkeeper_zookeeper_files::FileError;
+use ringkeeper_zookeeper::FileError;
 use std::io;
 use std::process::ExitCode;
 

@@ -2,7 +2,7 @@
 
 use ringkeeper_core::text::{escape_controls, escape_controls_in_lines};
 use ringkeeper_offline::describe;
-use ringkeeper_zookeeper_files::Finding;
+use ringkeeper_zookeeper::Finding;
 use serde_json::{Value, json};
 use std::io::{self, Write as _};
 use std::path::Path;

@@ -6,7 +6,7 @@ use crate::cli::admin_client::Address;
 use ringkeeper_core::ids::{WallMs, Zxid};
 use ringkeeper_core::tree::Tree;
 use ringkeeper_offline::describe::utc_time;
-use ringkeeper_zookeeper_files::nodes;
+use ringkeeper_zookeeper::nodes;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::io::{self, BufRead as _, IsTerminal as _, Write as _};

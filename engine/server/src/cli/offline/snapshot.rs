@@ -12,7 +12,7 @@ use ringkeeper_core::text::escape_controls;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_offline::describe;
 use ringkeeper_offline::source::Source;
-use ringkeeper_zookeeper_files::nodes;
+use ringkeeper_zookeeper::nodes;
 use serde_json::json;
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};

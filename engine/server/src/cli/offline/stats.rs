@@ -2,7 +2,7 @@
 
 use super::tree::{client_path, count_by_kind};
 use ringkeeper_core::tree::Tree;
-use ringkeeper_zookeeper_files::nodes;
+use ringkeeper_zookeeper::nodes;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 

@@ -2,8 +2,8 @@
 
 use ringkeeper_core::tree::Tree;
 use ringkeeper_offline::describe;
-use ringkeeper_zookeeper_files as files;
-use ringkeeper_zookeeper_files::nodes;
+use ringkeeper_zookeeper as files;
+use ringkeeper_zookeeper::nodes;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 

@@ -3,7 +3,7 @@
 use ringkeeper_client::four_letter::{Fields, send_command};
 use ringkeeper_config::Origin;
 use ringkeeper_daemon::takeover::members::OldMembers;
-use ringkeeper_zookeeper_observer::Vote;
+use ringkeeper_zookeeper::observer::Vote;
 use std::net::ToSocketAddrs as _;
 use std::time::Duration;
 

@@ -3,8 +3,8 @@
 //!
 //! Source: `FastLeaderElection`, `QuorumCnxManager`.
 
-use crate::jute::{read_buffer, read_int, read_long};
-use crate::login::log_in;
+use super::jute::{read_buffer, read_int, read_long};
+use super::login::log_in;
 use ringkeeper_core::sasl::Initiator;
 use std::io::{self, Read, Write};
 

@@ -5,12 +5,12 @@
 //!
 //! Source: `Learner`, `Observer`, `LearnerHandler`.
 
-use crate::jute::read_buffer;
-use crate::packet::{
+use super::jute::read_buffer;
+use super::packet::{
     ACK, ACK_EPOCH, COMMIT, DIFF, INFORM, INFORM_AND_ACTIVATE, LEADER_INFO, NEW_LEADER, OBSERVER_INFO, PING, PROPOSAL,
     Packet, Packets, SNAP, SYNC, TRUNC, UP_TO_DATE,
 };
-use ringkeeper_zookeeper_files::{DataTree, Entry, FileError, SnapshotReader, follows};
+use crate::{DataTree, Entry, FileError, SnapshotReader, follows};
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use thiserror::Error;

@@ -1,6 +1,6 @@
 //! Follows a running ZooKeeper ensemble (3.4 to 3.10) as an observer that is not in its configuration.
 //!
-//! The crate does I/O only through the streams that it is given. The caller handles addresses, timeouts and TLS.
+//! The module does I/O only through the streams that it is given. The caller handles addresses, timeouts and TLS.
 //!
 //! | file | contents |
 //! |---|---|
@@ -9,8 +9,6 @@
 //! | `learner` | a connection to the leader: a snapshot or the missing transactions, then each new one |
 //! | `login` | SASL on a connection to either port |
 //! | `packet` | messages between leader and learners as bytes |
-
-#![forbid(unsafe_code)]
 
 mod election;
 mod jute;

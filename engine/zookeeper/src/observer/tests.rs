@@ -1,10 +1,10 @@
 //! A leader of a few packets, as bytes that real ones have sent.
 
-use crate::packet::{
+use super::packet::{
     ACK, ACK_EPOCH, COMMIT, DIFF, INFORM, INFORM_AND_ACTIVATE, LEADER_INFO, NEW_LEADER, OBSERVER_INFO, PING, PROPOSAL,
     SNAP, TRUNC, UP_TO_DATE,
 };
-use crate::{Error, Joined, LeaderEvent, Learner, Start, State, Vote, find_leader, request_vote};
+use super::{Error, Joined, LeaderEvent, Learner, Start, State, Vote, find_leader, request_vote};
 use std::io::{self, Cursor, Read, Write};
 
 /// A connection whose other end has said everything already.

@@ -2,7 +2,7 @@
 //!
 //! Source: `SaslQuorumAuthLearner`, `QuorumAuth`.
 
-use crate::jute::{read_buffer, read_int, read_long};
+use super::jute::{read_buffer, read_int, read_long};
 use ringkeeper_core::sasl::Initiator;
 use std::io::{self, Read, Write};
 

@@ -1,5 +1,5 @@
 //! Reads ZooKeeper's snapshots and transaction logs (3.4 to 3.10) into a Ringkeeper tree, and writes such a tree as a
-//! ZooKeeper snapshot.
+//! ZooKeeper snapshot. [`observer`] receives the same data from a running ensemble.
 //!
 //! The crate does I/O only through the readers and writers that it is given. The caller handles files and directories.
 //!
@@ -32,6 +32,7 @@ mod frames;
 mod input;
 mod load;
 mod log;
+pub mod observer;
 mod output;
 mod replay;
 mod report;

@@ -2,7 +2,7 @@
 //!
 //! Source: `QuorumPacket`, `Leader`, `LearnerHandler`.
 
-use crate::jute::{read_buffer, read_int, read_long};
+use super::jute::{read_buffer, read_int, read_long};
 use std::io::{self, BufRead, BufReader, Read, Write};
 
 // Packet types, from `Leader`.
