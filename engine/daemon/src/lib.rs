@@ -5,7 +5,8 @@
 //! | startup | `start` connects everything below |
 //! | features | `admin` (with the console), `reports`, `takeover`, `monitoring`, `internal_session` |
 //! | event loop | `executor`, which calls the features only through the traits in `executor/hooks.rs` |
-//! | services | `audit`, `authentication`, `directory`, `logging`, `membership_files`, `reload`, `sasl`, `storage`, `tls` |
+//! | services | `audit`, `authentication`, `directory`, `logging`, `membership_files`, `memory` |
+//! | | `reload`, `sasl`, `storage`, `tls` |
 //!
 //! A module imports only from its own layer and those below, without cycles. `.ci/layers` checks for cycles, and that
 //! the event loop imports no feature.
@@ -36,6 +37,7 @@ mod internal_session;
 mod lock_file;
 pub mod logging;
 mod membership_files;
+mod memory;
 mod monitoring;
 mod read_policy;
 mod reload;

@@ -3,14 +3,9 @@
 //!
 //! The `operator` thread publishes new settings; executors apply them at their next tick.
 
-mod allocator;
 mod limit_warnings;
-mod memory;
-mod memory_watch;
 mod operator;
 mod outcome;
-mod pressure_causes;
-mod trim_schedule;
 mod view;
 
 pub(crate) use limit_warnings::{LimitWarnings, limit_lines};
@@ -18,10 +13,9 @@ pub(crate) use operator::{Operator, Reload, connection_limits};
 pub(crate) use outcome::STATUS_AT_START;
 pub(crate) use view::LiveView;
 
+use crate::memory::{MemoryMeter, MemoryWatch, PressureCauses};
 use crate::tls::Expiries;
-use memory::MemoryMeter;
 use parking_lot::Mutex;
-use pressure_causes::PressureCauses;
 use ringkeeper_config::four_letter::Whitelist;
 use ringkeeper_config::{Config, Limits, Settings};
 use ringkeeper_core::authentication::Authentication;
@@ -29,10 +23,8 @@ use ringkeeper_core::ids::WallMs;
 use ringkeeper_core::memory::MemoryLimits;
 use ringkeeper_core::prepare::LiveChecks;
 use ringkeeper_core::text::AwaitingRestart;
-use ringkeeper_core::workers::Workers as _;
 use ringkeeper_monitoring::{AdminMetrics, Loaded, MemoryUse};
 use ringkeeper_net::ConnectionLimiter;
-use ringkeeper_runtime::AllCores;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::thread;
@@ -147,6 +139,11 @@ impl Live {
         executors.iter().filter_map(Weak::upgrade).all(|applied| applied.load(Ordering::Acquire) >= version)
     }
 
+    fn poll_memory(&self, watch: &mut MemoryWatch) {
+        let had_traffic = self.has_traffic.swap(false, Ordering::Relaxed);
+        watch.poll(&self.memory, &self.current().limits, had_traffic, Instant::now());
+    }
+
     pub(crate) fn memory(&self) -> MemoryUse {
         self.memory.last_usage()
     }
@@ -183,9 +180,7 @@ impl Live {
 
     /// Returns free memory to the system, which can stall the executors, and measures what is still in use.
     pub(crate) fn trim_memory(&self) -> MemoryUse {
-        AllCores.release_free_memory();
-        self.memory.measure();
-        self.memory()
+        self.memory.trim()
     }
 
     pub(crate) fn set_clock_difference_ms(&self, ms: i64) {

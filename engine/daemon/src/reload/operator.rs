@@ -1,10 +1,10 @@
 //! The `operator` thread, which applies external changes to the running server: the configuration and credentials on
 //! SIGHUP, and by polling the memory limit, certificates and the oracle file.
 
-use super::memory_watch::MemoryWatch;
 use super::{Current, Live, outcome};
 use crate::authentication::Credentials;
 use crate::logging;
+use crate::memory::MemoryWatch;
 use crate::tls::TlsReloader;
 use ringkeeper_config::key_type::Group;
 use ringkeeper_config::{Change, Config, Limits, Problems, changes, keys};
@@ -53,7 +53,7 @@ impl Operator {
         flag::register(SIGHUP, Arc::clone(&reload_requested))?;
         let mut memory_watch = MemoryWatch::default();
         // The limit must be known before the first client is served.
-        memory_watch.poll(&self.live, Instant::now());
+        self.live.poll_memory(&mut memory_watch);
         self.publish_certificate_state();
         thread::Builder::new().name("operator".to_owned()).spawn(move || {
             let mut reloads = 0;
@@ -72,7 +72,7 @@ impl Operator {
                 if let Some(file) = &self.oracle {
                     self.live.set_oracle(oracle_permits(file));
                 }
-                memory_watch.poll(&self.live, Instant::now());
+                self.live.poll_memory(&mut memory_watch);
                 thread::sleep(POLL_INTERVAL);
             }
         })?;

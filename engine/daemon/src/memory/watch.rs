@@ -1,18 +1,18 @@
 //! Periodically adapts the process to its memory limit, which can change while it runs.
 
-use super::Live;
+use super::MemoryMeter;
 use super::trim_schedule::TrimSchedule;
+use ringkeeper_config::Limits;
 use ringkeeper_core::memory::MemoryBound;
 use ringkeeper_host::cgroup::memory_limit;
 use ringkeeper_host::clock::process_time;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 /// Interval at which the memory limit is read again. The limit of a cgroup can change, but rarely does.
 const LIMIT_REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
-pub(super) struct MemoryWatch {
+pub(crate) struct MemoryWatch {
     /// Time of the last reading, and the memory of the machine or its cgroup.
     system_limit: Option<(Instant, u64)>,
     trims: TrimSchedule,
@@ -20,17 +20,17 @@ pub(super) struct MemoryWatch {
 
 impl MemoryWatch {
     /// Updates the limit, measures the memory in use, and releases free memory if a trim is due.
-    pub(super) fn poll(&mut self, live: &Live, now: Instant) {
-        let configured = live.current().limits.memory;
+    pub(crate) fn poll(&mut self, meter: &MemoryMeter, limits: &Limits, had_traffic: bool, now: Instant) {
+        let configured = limits.memory;
         let limit = configured.bytes.unwrap_or_else(|| self.cached_system_limit(now));
-        live.memory.set_bound(MemoryBound { limit, percent: configured.percent });
-        let memory = live.memory.measure();
-        self.trims.record_freed(now, live.memory.freed());
-        if live.has_traffic.swap(false, Ordering::Relaxed) {
+        meter.set_bound(MemoryBound { limit, percent: configured.percent });
+        let memory = meter.measure();
+        self.trims.record_freed(now, meter.freed());
+        if had_traffic {
             self.trims.record_traffic(now, memory.used, limit);
         }
         if self.trims.poll(now, process_time(), memory.used, memory.bound.is_near(memory.used)) {
-            self.trims.record_trim(now, memory.used, live.trim_memory().used);
+            self.trims.record_trim(now, memory.used, meter.trim().used);
         }
     }
 

@@ -1,11 +1,21 @@
 //! Measures the memory of this process against its limit. Executors measure at every tick: at full speed, clients could
 //! add hundreds of megabytes between two checks of the operator's thread.
 
-use super::allocator::Allocator;
+mod allocator;
+mod pressure_causes;
+mod trim_schedule;
+mod watch;
+
+pub(crate) use pressure_causes::PressureCauses;
+pub(crate) use watch::MemoryWatch;
+
+use allocator::Allocator;
 use parking_lot::Mutex;
 use ringkeeper_core::memory::{Contents, MemoryBound, MemoryLimits, Pressure, PressureReport};
+use ringkeeper_core::workers::Workers as _;
 use ringkeeper_monitoring::MemoryUse;
 use ringkeeper_net::ConnectionLimiter;
+use ringkeeper_runtime::AllCores;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use tracing::{error, info};
@@ -14,7 +24,7 @@ use tracing::{error, info};
 const SOCKET_BYTES: u64 = 4 << 10;
 
 #[derive(Debug)]
-pub(super) struct MemoryMeter {
+pub(crate) struct MemoryMeter {
     connections: ConnectionLimiter,
     /// `/proc/self/statm`. It stays open: a read then costs one system call, and works when descriptors have run out.
     statm: Option<File>,
@@ -32,37 +42,37 @@ struct State {
 }
 
 impl MemoryMeter {
-    pub(super) fn new(connections: ConnectionLimiter) -> MemoryMeter {
+    pub(crate) fn new(connections: ConnectionLimiter) -> MemoryMeter {
         MemoryMeter { connections, statm: File::open("/proc/self/statm").ok(), state: Mutex::default() }
     }
 
-    pub(super) fn limits(&self) -> MemoryLimits {
+    pub(crate) fn limits(&self) -> MemoryLimits {
         self.state.lock().limits
     }
 
-    pub(super) fn last_usage(&self) -> MemoryUse {
+    pub(crate) fn last_usage(&self) -> MemoryUse {
         let MemoryLimits { bound, used, lasting, pressure, .. } = self.limits();
         MemoryUse { used, lasting, limit: bound.limit, short: pressure != Pressure::None, level: pressure.level() }
     }
 
     /// See [`Contents::freed`].
-    pub(super) fn freed(&self) -> u64 {
+    pub(crate) fn freed(&self) -> u64 {
         self.state.lock().contents.freed
     }
 
     /// Replaces the bound from the next measurement on.
-    pub(super) fn set_bound(&self, bound: MemoryBound) {
+    pub(crate) fn set_bound(&self, bound: MemoryBound) {
         self.state.lock().bound = bound;
     }
 
-    pub(super) fn set_contents(&self, contents: Contents, followers: Vec<PressureReport>) {
+    pub(crate) fn set_contents(&self, contents: Contents, followers: Vec<PressureReport>) {
         let state = &mut *self.state.lock();
         (state.contents, state.followers) = (contents, followers);
     }
 
     /// Measures the memory in use. If that fails, the last value stays, so that memory pressure does not end. Without
     /// `/proc` it is always 0: the server then runs without a limit, which it has no means to enforce.
-    pub(super) fn measure(&self) -> MemoryLimits {
+    pub(crate) fn measure(&self) -> MemoryLimits {
         let sockets = SOCKET_BYTES * u64::from(self.connections.open_connections());
         self.record(self.read_used_bytes().map_or_else(|| self.limits().used, |used| used + sockets))
     }
@@ -110,6 +120,13 @@ impl MemoryMeter {
             }
         }
         limits
+    }
+
+    /// Returns free memory to the system, which can stall the executors, and measures what is still in use.
+    pub(crate) fn trim(&self) -> MemoryUse {
+        AllCores.release_free_memory();
+        self.measure();
+        self.last_usage()
     }
 }
 

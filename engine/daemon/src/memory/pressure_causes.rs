@@ -18,7 +18,7 @@ const LEAK_PERCENT: u8 = 5;
 const WATCHER_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
-pub(super) struct PressureCauses {
+pub(crate) struct PressureCauses {
     /// The voters under memory pressure that follow this server.
     followers: Vec<u8>,
     /// The largest paths that have used up their allowance during the current memory pressure, the largest first.
@@ -32,12 +32,12 @@ pub(super) struct PressureCauses {
 }
 
 impl PressureCauses {
-    pub(super) fn followers(&self) -> &[u8] {
+    pub(crate) fn followers(&self) -> &[u8] {
         &self.followers
     }
 
     /// Notes the state of a tick, and logs it if the followers under pressure have changed.
-    pub(super) fn update(&mut self, is_short: bool, followers: Vec<u8>) {
+    pub(crate) fn update(&mut self, is_short: bool, followers: Vec<u8>) {
         for server in followers.iter().filter(|server| !self.followers.contains(server)) {
             warn!(
                 server,
@@ -52,7 +52,7 @@ impl PressureCauses {
     }
 
     /// Returns the paths that are filling the memory, the leak first.
-    pub(super) fn paths(&self) -> Vec<String> {
+    pub(crate) fn paths(&self) -> Vec<String> {
         let is_leak = |found: &&ExhaustedPath| found.percent >= LEAK_PERCENT || found.path == "/";
         let Some(first) = self.fastest.as_ref().or(self.exhausted.iter().find(is_leak).map(|found| &found.path)) else {
             return Vec::new();
@@ -62,7 +62,7 @@ impl PressureCauses {
     }
 
     /// Logs that a path has used up its allowance, unless another executor has just reported it.
-    pub(super) fn report_exhausted(&mut self, found: ExhaustedPath) {
+    pub(crate) fn report_exhausted(&mut self, found: ExhaustedPath) {
         if self.exhausted.iter().all(|known| known.path != found.path) {
             let path = &found.path;
             warn!(path, "memory pressure: rejecting writes that add data below this path, because it keeps growing");
@@ -72,12 +72,12 @@ impl PressureCauses {
         }
     }
 
-    pub(super) fn largest_watcher(&self) -> Option<LargestWatcher> {
+    pub(crate) fn largest_watcher(&self) -> Option<LargestWatcher> {
         self.watchers.values().copied().max_by_key(|watcher| watcher.paths)
     }
 
     /// Notes the largest watcher of an executor, and logs that of the server if it is a new one.
-    pub(super) fn report_watcher(&mut self, now: Instant, executor: u8, watcher: Option<LargestWatcher>) {
+    pub(crate) fn report_watcher(&mut self, now: Instant, executor: u8, watcher: Option<LargestWatcher>) {
         self.watchers.remove(&executor);
         self.watchers.extend(watcher.map(|watcher| (executor, watcher)));
         let Some(largest @ LargestWatcher { peer, session, paths }) = self.largest_watcher() else { return };
@@ -93,7 +93,7 @@ impl PressureCauses {
     }
 
     /// Notes the namespace that has grown most, and logs it if memory usage is high.
-    pub(super) fn report_fastest(&mut self, path: Option<String>, memory: MemoryUse) {
+    pub(crate) fn report_fastest(&mut self, path: Option<String>, memory: MemoryUse) {
         let was_logged = self.has_logged_fastest && self.fastest == path;
         (self.fastest, self.has_logged_fastest) = (path, memory.is_high());
         if let Some(path) = self.fastest.as_ref().filter(|_| memory.is_high() && !was_logged) {
