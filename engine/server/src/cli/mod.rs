@@ -1,8 +1,10 @@
 //! The entry point of the command line: parses it and runs the subcommand.
 
 mod admin_client;
+mod backup;
 mod config;
 mod config_loading;
+mod data_tools;
 mod dev;
 mod dns;
 mod doctor;
@@ -59,7 +61,7 @@ enum Invocation {
     Top(top::Arguments),
     Report(report::Arguments),
     #[command(flatten)]
-    Offline(offline::Tool),
+    Data(data_tools::Tool),
     Man(pages::Manual),
     Completions(pages::Completions),
 }
@@ -81,7 +83,7 @@ pub fn main() -> ExitCode {
         Invocation::Takeover(action) => takeover::run(&action),
         Invocation::Top(arguments) => top::run(&arguments),
         Invocation::Report(arguments) => report::run(&arguments),
-        Invocation::Offline(tool) => offline::run(&tool),
+        Invocation::Data(tool) => data_tools::run(&tool),
         Invocation::Man(arguments) => pages::write_manual(&arguments),
         Invocation::Completions(arguments) => Ok(pages::print_completions(&arguments)),
     };

@@ -33,7 +33,7 @@ extendedTypesEnabled=true, ZooKeeper treats TTL znodes as ephemeral znodes of ex
 docs/guides/migration.md for the full procedure.
 Exit status: 0 exported, 1 failed, 2 invalid command line.";
 
-pub(super) const SALVAGE_HINT: &str =
+pub(in crate::cli) const SALVAGE_HINT: &str =
     "export from another server, or save what is left with `ringkeeper restore ZOO_CFG NEW_DIR` and export that";
 
 /// Convert a Ringkeeper data directory to a ZooKeeper data directory
@@ -54,7 +54,7 @@ pub(in crate::cli) struct Arguments {
     json: bool,
 }
 
-pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
+pub(in crate::cli) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let from = locate::ringkeeper_dirs(&arguments.data_dir, arguments.log_dir.as_deref())?;
     let target_dirs = locate::zookeeper_dirs(&arguments.zookeeper_dir, None)?;
     from.must_exist()?;

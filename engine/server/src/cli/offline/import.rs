@@ -63,7 +63,7 @@ pub(in crate::cli) struct Arguments {
     json: bool,
 }
 
-pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
+pub(in crate::cli) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let to = locate::ringkeeper_dirs(&arguments.data_dir, arguments.log_dir.as_deref())?;
     target::fill(&to, |unfinished| import(arguments, &to, unfinished))
 }

@@ -11,7 +11,7 @@ use std::path::Path;
 
 /// Returns the directories of a Ringkeeper server. `log` is the directory of the log, if the command line has one.
 /// Prints a note if the environment overrides the configuration file.
-pub(super) fn ringkeeper_dirs(path: &Path, log: Option<&Path>) -> anyhow::Result<Directories> {
+pub(in crate::cli) fn ringkeeper_dirs(path: &Path, log: Option<&Path>) -> anyhow::Result<Directories> {
     let Some(inputs) = read_configuration(path)? else { return Ok(Directories::new(path, log)) };
     let in_file = configured_dirs(path, &inputs, log);
     let effective = configured_dirs(path, &command_inputs(inputs.file, Vec::new()).map_err(anyhow::Error::msg)?, log)?;
@@ -28,13 +28,13 @@ pub(super) fn ringkeeper_dirs(path: &Path, log: Option<&Path>) -> anyhow::Result
 }
 
 /// Returns the directories of a ZooKeeper server, for which the environment is ignored.
-pub(super) fn zookeeper_dirs(path: &Path, log: Option<&Path>) -> anyhow::Result<Directories> {
+pub(in crate::cli) fn zookeeper_dirs(path: &Path, log: Option<&Path>) -> anyhow::Result<Directories> {
     read_configuration(path)?
         .map_or_else(|| Ok(Directories::new(path, log)), |inputs| configured_dirs(path, &inputs, log))
 }
 
 /// Returns true for a file that is not a snapshot, and is named like a configuration or sets `dataDir`.
-pub(super) fn is_configuration(path: &Path) -> bool {
+pub(in crate::cli) fn is_configuration(path: &Path) -> bool {
     // The dataDir may come from the environment.
     let has_settings = || is_named_like_configuration(path) || zookeeper_dirs(path, None).is_ok();
     path.is_file() && !is_snapshot_file(path) && !is_subtree_file(path) && has_settings()

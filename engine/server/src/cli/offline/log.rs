@@ -72,7 +72,7 @@ pub(in crate::cli) struct Input {
     json: bool,
 }
 
-pub(super) fn run(action: &Action) -> anyhow::Result<ExitCode> {
+pub(in crate::cli) fn run(action: &Action) -> anyhow::Result<ExitCode> {
     match action {
         Action::Dump { input, from, through } => dump(input, from.unwrap_or(0), through.unwrap_or(u64::MAX)),
         Action::Check(input) => check(input),

@@ -8,7 +8,7 @@ use std::io::{self, Write as _};
 use std::path::Path;
 use std::process::ExitCode;
 
-pub(super) fn print_findings(findings: &[Finding]) {
+pub(in crate::cli) fn print_findings(findings: &[Finding]) {
     for finding in findings {
         // After `2>&1 | head`, `eprintln!` would panic, and so replace the exit status of a check.
         let _ = writeln!(io::stderr(), "warning: {}", escape_controls(&finding.text));
@@ -16,7 +16,7 @@ pub(super) fn print_findings(findings: &[Finding]) {
 }
 
 /// Prints the warnings of a check, and fails it if a file is corrupt or missing.
-pub(super) fn fail_on_defects(findings: Vec<Finding>) -> anyhow::Result<()> {
+pub(in crate::cli) fn fail_on_defects(findings: Vec<Finding>) -> anyhow::Result<()> {
     let (defects, warnings): (Vec<Finding>, Vec<Finding>) = findings.into_iter().partition(|finding| finding.is_defect);
     print_findings(&warnings);
     let defects: Vec<String> = defects.into_iter().map(|defect| defect.text).collect();
@@ -26,18 +26,18 @@ pub(super) fn fail_on_defects(findings: Vec<Finding>) -> anyhow::Result<()> {
 
 /// Prints the fields of all these objects in order, as one JSON object or as aligned lines. In lines, underscores in
 /// names become spaces. Lines omit nulls, empty arrays, and array items that are not strings.
-pub(super) fn print_result<const N: usize>(summary: [Value; N], json: bool) -> anyhow::Result<ExitCode> {
+pub(in crate::cli) fn print_result<const N: usize>(summary: [Value; N], json: bool) -> anyhow::Result<ExitCode> {
     print_fields(summary.into_iter().flat_map(describe::object).collect(), json)?;
     Ok(ExitCode::SUCCESS)
 }
 
 /// Prints a part of a result, in the format of [`print_result`].
-pub(super) fn print_fields(fields: describe::Object, json: bool) -> io::Result<()> {
+pub(in crate::cli) fn print_fields(fields: describe::Object, json: bool) -> io::Result<()> {
     ignore_broken_pipe(write_fields(fields, json))
 }
 
 /// Treats a reader that has exited, as `head` does, as success: the result of a command does not depend on it.
-pub(super) fn ignore_broken_pipe(written: io::Result<()>) -> io::Result<()> {
+pub(in crate::cli) fn ignore_broken_pipe(written: io::Result<()>) -> io::Result<()> {
     match written {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
         written => written,
@@ -67,12 +67,12 @@ fn write_fields(summary: describe::Object, json: bool) -> io::Result<()> {
 }
 
 /// Returns the `directories` field of a command's result.
-pub(super) fn written_directories(dirs: impl IntoIterator<Item = impl AsRef<Path>>) -> Value {
+pub(in crate::cli) fn written_directories(dirs: impl IntoIterator<Item = impl AsRef<Path>>) -> Value {
     json!({"directories": dirs.into_iter().map(display_absolute).collect::<Vec<_>>()})
 }
 
 /// Formats a path as an absolute one. It stays relative if the working directory is unknown.
-pub(super) fn display_absolute(dir: impl AsRef<Path>) -> String {
+pub(in crate::cli) fn display_absolute(dir: impl AsRef<Path>) -> String {
     // The parent of a bare file name is empty.
     let dir = Path::new(".").join(dir);
     std::path::absolute(&dir).unwrap_or(dir).display().to_string()

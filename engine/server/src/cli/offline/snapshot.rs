@@ -89,7 +89,7 @@ pub(in crate::cli) struct Input {
     source: PathBuf,
 }
 
-pub(super) fn run(action: &Action) -> anyhow::Result<ExitCode> {
+pub(in crate::cli) fn run(action: &Action) -> anyhow::Result<ExitCode> {
     match action {
         Action::Summary { input, depth, top } => print_summary(input, usize::from(*depth), usize::from(*top)),
         Action::Dump { input, path, no_data } => dump(input, path, !no_data),

@@ -11,7 +11,10 @@ use std::path::Path;
 
 /// Runs a command that fills the empty directories of a Ringkeeper server. They are marked as unfinished before it reads
 /// its source, so that no server begins an empty tree there after a failure.
-pub(super) fn fill<T>(to: &Directories, run: impl FnOnce(Unfinished) -> anyhow::Result<T>) -> anyhow::Result<T> {
+pub(in crate::cli) fn fill<T>(
+    to: &Directories,
+    run: impl FnOnce(Unfinished) -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
     to.must_be_empty()?;
     write(to, "ringkeeper", || {
         let unfinished = Unfinished::begin(to)?;
@@ -22,13 +25,13 @@ pub(super) fn fill<T>(to: &Directories, run: impl FnOnce(Unfinished) -> anyhow::
 }
 
 /// Completes the directories with this state, without a stop marker: see [`source::bootstrap`].
-pub(super) fn bootstrap(to: Unfinished, tree: &mut Tree, epoch: Epoch) -> anyhow::Result<()> {
+pub(in crate::cli) fn bootstrap(to: Unfinished, tree: &mut Tree, epoch: Epoch) -> anyhow::Result<()> {
     remove_stop_marker(tree)?;
     source::bootstrap(to, tree, epoch)
 }
 
 /// As [`stop_marker::remove`], and warns if there was one.
-pub(super) fn remove_stop_marker(tree: &mut Tree) -> anyhow::Result<()> {
+pub(in crate::cli) fn remove_stop_marker(tree: &mut Tree) -> anyhow::Result<()> {
     if stop_marker::remove(tree)? {
         eprintln!("warning: {}", stop_marker::WARNING);
     }
@@ -37,7 +40,7 @@ pub(super) fn remove_stop_marker(tree: &mut Tree) -> anyhow::Result<()> {
 
 /// Runs `fill`; the caller must have checked that the directories are empty. As root, it then gives the new files to
 /// each directory's owner. If they stay root's, it may suggest a `chown`, by default to `package_user`.
-pub(super) fn write<T>(
+pub(in crate::cli) fn write<T>(
     to: &Directories,
     package_user: &str,
     fill: impl FnOnce() -> anyhow::Result<T>,
@@ -79,7 +82,7 @@ pub(in crate::cli) fn give_to_owner(dir: &Path, is_selected: &dyn Fn(&str) -> bo
 }
 
 /// Returns the owner as `uid:gid`, or `None` if it is root or cannot be read.
-pub(super) fn non_root_owner(dir: &Path) -> Option<String> {
+pub(in crate::cli) fn non_root_owner(dir: &Path) -> Option<String> {
     dir.metadata()
         .ok()
         .filter(|metadata| metadata.uid() != 0)

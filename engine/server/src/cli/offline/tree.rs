@@ -32,6 +32,6 @@ pub(in crate::cli) fn count_by_kind(tree: &Tree) -> BTreeMap<&'static str, u64> 
 }
 
 /// Returns a path as clients write it: when a tree is traversed, the path of the root is empty.
-pub(super) fn client_path(path: &str) -> &str {
+pub(in crate::cli) fn client_path(path: &str) -> &str {
     if path.is_empty() { "/" } else { path }
 }

@@ -1,8 +1,8 @@
 //! Salvages a corrupt data directory, for `ringkeeper restore`.
 
-use super::output::{print_result, written_directories};
-use super::target::bootstrap;
-use super::tree::tree_summary;
+use crate::cli::offline::output::{print_result, written_directories};
+use crate::cli::offline::target::bootstrap;
+use crate::cli::offline::tree::tree_summary;
 use crate::cli::progress::StatusLine;
 use anyhow::Context as _;
 use ringkeeper_core::ids::Zxid;

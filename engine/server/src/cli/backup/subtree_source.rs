@@ -1,8 +1,8 @@
 //! Reads the subtree that `ringkeeper restore --path` restores, from any kind of source. It never writes to the source.
 
-use super::locate;
-use super::output::print_findings;
 use super::restore::print_restore_warnings;
+use crate::cli::offline::locate;
+use crate::cli::offline::output::print_findings;
 use crate::cli::progress::with_progress;
 use anyhow::Context as _;
 use ringkeeper_core::ids::{WallMs, Zxid};

@@ -2,12 +2,12 @@
 
 use super::extend::{read_current, read_or_extend};
 use super::history;
-use super::output::{display_absolute, print_result};
 use super::plan::{Origin, print_and_confirm};
 use super::restore::Arguments;
 use super::subtree_plan::{describe, name_paths};
 use super::subtree_source::{self, SourceState};
 use crate::cli::admin_client::{self, Address, Body};
+use crate::cli::offline::output::{display_absolute, print_result};
 use crate::cli::progress::StatusLine;
 use anyhow::Context as _;
 use ringkeeper_core::ids::Zxid;

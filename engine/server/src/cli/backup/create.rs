@@ -1,14 +1,14 @@
 //! `ringkeeper backup`: makes an incremental backup of a local or remote server, or downloads a single snapshot.
 
 use super::download::RemoteSource;
-use super::flags::{JSON_HELP, LOG_DIR_HELP};
-use super::locate;
-use super::output::{print_result, written_directories};
 use super::server_flags::Remote;
 use super::snapshot_file::save_snapshot;
-use super::target::{give_to_owner, non_root_owner};
 use crate::cli::admin_client::Address;
 use crate::cli::destination_parser;
+use crate::cli::offline::flags::{JSON_HELP, LOG_DIR_HELP};
+use crate::cli::offline::locate;
+use crate::cli::offline::output::{print_result, written_directories};
+use crate::cli::offline::target::{give_to_owner, non_root_owner};
 use crate::cli::progress::with_progress;
 use anyhow::Context as _;
 use clap::Args;
@@ -91,7 +91,7 @@ fn parse_age(text: &str) -> Result<i64, String> {
     }
 }
 
-pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
+pub(in crate::cli) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let now_ms = jiff::Timestamp::now().as_millisecond();
     let keep_from = arguments.keep.map(|age_ms| WallMs(now_ms.saturating_sub(age_ms)));
     let (to, outcome, snapshot_field) = match (arguments.remote.address()?, &arguments.into) {

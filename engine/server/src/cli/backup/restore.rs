@@ -1,19 +1,19 @@
 //! `ringkeeper restore`: chooses the kind of restore from the command line, and restores into a new directory.
 
-use super::flags::{JSON_HELP, TARGET_HELP, TARGET_LOG_HELP, parse_zxid};
 use super::history;
-use super::inspect_backup::{list, list_changes, list_server, verify, warn_of_corrupt_files};
-use super::locate;
-use super::output::{print_result, written_directories};
+use super::inspect::{list, list_changes, list_server, verify, warn_of_corrupt_files};
 use super::plan::{Difference, Origin, Plan, can_ask, print_and_confirm};
 use super::remote;
 use super::salvage::salvage;
 use super::server_flags::Remote;
 use super::subtree;
 use super::subtree_source::{open_log, open_server_history};
-use super::target::{bootstrap, fill};
 use super::time::{self, ParsedTime};
-use super::tree::tree_summary;
+use crate::cli::offline::flags::{JSON_HELP, TARGET_HELP, TARGET_LOG_HELP, parse_zxid};
+use crate::cli::offline::locate;
+use crate::cli::offline::output::{print_result, written_directories};
+use crate::cli::offline::target::{bootstrap, fill};
+use crate::cli::offline::tree::tree_summary;
 use crate::cli::progress::with_progress;
 use clap::{ArgGroup, Args};
 use ringkeeper_core::ids::Zxid;
@@ -130,7 +130,7 @@ pub(in crate::cli) struct Arguments {
     pub(super) json: bool,
 }
 
-pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
+pub(in crate::cli) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let Some(data_dir) = arguments.data_dir.as_ref().filter(|_| !arguments.list) else {
         return choose(arguments, None);
     };

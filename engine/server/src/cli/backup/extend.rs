@@ -1,6 +1,6 @@
 //! Extends the backup that is the source of `ringkeeper restore --server`, if it ends before the state to restore.
 
-use super::backup::{keeping_owner, take_backup};
+use super::create::{keeping_owner, take_backup};
 use super::download::RemoteSource;
 use super::history;
 use crate::cli::admin_client::Address;

@@ -3,10 +3,10 @@
 //! The copy is a backup in the working directory that begins with the server's oldest state. Like any backup, it gets
 //! only new transactions, survives an interruption, and rejects a server whose history has become another one.
 
-use super::backup::take_backup;
+use super::create::take_backup;
 use super::download::{GONE, RemoteSource, receive};
-use super::output::display_absolute;
 use crate::cli::admin_client::Address;
+use crate::cli::offline::output::display_absolute;
 use anyhow::Context as _;
 use ringkeeper_core::frame::Frame;
 use ringkeeper_core::ids::Zxid;

@@ -1,14 +1,15 @@
 //! `ringkeeper restore --server`: replaces the state of a running ensemble, through its admin server.
 
-use super::backup_snapshot::{Snapshot, build_snapshot, create_scratch_dir};
 use super::download::{MIB, receive};
 use super::extend::read_or_extend;
-use super::output::print_result;
 use super::plan::{Difference, Origin, Plan, can_ask, print_and_confirm};
 use super::restore::Arguments;
 use super::safety_copy;
-use super::target::remove_stop_marker;
+use super::temporary_snapshot::{Snapshot, build_snapshot, create_scratch_dir};
 use crate::cli::admin_client::{self, Address, Body};
+use crate::cli::offline::locate;
+use crate::cli::offline::output::print_result;
+use crate::cli::offline::target::remove_stop_marker;
 use crate::cli::progress::StatusLine;
 use anyhow::Context as _;
 use ringkeeper_core::ids::Zxid;
@@ -26,7 +27,7 @@ use std::process::ExitCode;
 pub(super) fn restore(server: &Address, arguments: &Arguments, target: Target) -> anyhow::Result<ExitCode> {
     let from = arguments.from.as_deref().context("no source: pass --from SNAPSHOT or --from BACKUP_DIR")?;
     anyhow::ensure!(
-        !super::locate::is_configuration(from) && !Directories::new(from, None).has_log(),
+        !locate::is_configuration(from) && !Directories::new(from, None).has_log(),
         "a server's own files are a source only for one subtree: add --path, or pass a backup or a snapshot to --from"
     );
     // Declared here so that the directory, which has the snapshot, outlives the upload.

@@ -2,9 +2,9 @@
 //!
 //! The ensemble stays available during a restore, so no copy has the writes that arrive during the upload.
 
-use super::backup_snapshot::create_scratch_dir;
 use super::download::{RemoteSource, TOO_MANY_REQUESTS, receive};
 use super::snapshot_file::save_snapshot;
+use super::temporary_snapshot::create_scratch_dir;
 use crate::cli::admin_client::Address;
 use anyhow::Context as _;
 use ringkeeper_core::ids::{WallMs, Zxid};

@@ -1,8 +1,8 @@
 //! The plan of a restore into a running ensemble or to a point in time. It is shown before the state is replaced, and
 //! the user must confirm it, unless `--yes` is given.
 
-use super::tree::client_path;
 use crate::cli::admin_client::Address;
+use crate::cli::offline::tree::client_path;
 use ringkeeper_core::ids::{WallMs, Zxid};
 use ringkeeper_core::tree::Tree;
 use ringkeeper_offline::describe::utc_time;

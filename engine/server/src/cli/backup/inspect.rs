@@ -1,7 +1,7 @@
 //! The read-only modes of `ringkeeper restore`: `--list` and `--verify`.
 
-use super::output::{ignore_broken_pipe, print_fields, print_result};
-use super::tree::tree_summary;
+use crate::cli::offline::output::{ignore_broken_pipe, print_fields, print_result};
+use crate::cli::offline::tree::tree_summary;
 use crate::cli::progress::with_progress;
 use anyhow::Context as _;
 use ringkeeper_core::subtree::{ChangeKind, Changes};
