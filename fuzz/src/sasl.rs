@@ -6,9 +6,8 @@
 
 use crate::script;
 use ringkeeper_core::sasl::digest_md5::{DigestMd5, DigestMd5Login};
-use ringkeeper_core::sasl::names::{NameRules, Principal};
 use ringkeeper_core::sasl::scram::{Scram, ScramLogin};
-use ringkeeper_core::sasl::{Initiator, Mechanism};
+use ringkeeper_core::sasl::{Initiator, Mechanism, NameRules, Principal};
 use std::sync::LazyLock;
 
 // Options: what the steps are. Their action bytes are ignored.

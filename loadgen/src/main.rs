@@ -1,7 +1,7 @@
 //! `loadgen`: measures a ZooKeeper-compatible ensemble from the client's side of the wire.
 //!
 //! The code that runs for every request (sessions, the event loop, workloads, histograms) is in [`loadgen_driver`].
-//! To see how a benchmark is measured, read `commands/run/mod.rs`, `measurement/load/` and `results/measured/`.
+//! To see how a benchmark is measured, read `commands/run/mod.rs`, `measurement/load.rs` and `results/measured.rs`.
 //!
 //! # Layers
 //!

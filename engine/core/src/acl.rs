@@ -14,7 +14,7 @@ pub use ringkeeper_protocol::identity::Id;
 
 use crate::distinguished_name;
 use crate::error_code::ErrorCode;
-use crate::sasl::names::Principal;
+use crate::sasl::Principal;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use core::net::{IpAddr, Ipv6Addr, SocketAddr};

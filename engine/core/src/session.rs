@@ -1,16 +1,14 @@
 //! Sessions of the ensemble, as the leader tracks them: their deadlines, and the connection that speaks for each. Data that must
 //! survive a restart (timeout, password) is part of the tree; this is the volatile rest.
 
-mod listing;
-mod passwords;
-mod silence;
-
 use crate::histogram::nanos;
 use crate::ids::{Instant, ServerId, SessionId, Tag, WallMs};
+use core::fmt::{self, Debug, Formatter};
 use core::time::Duration;
-pub(crate) use passwords::Password;
-pub use passwords::PasswordKey;
+use hmac::{Hmac, KeyInit as _, Mac as _};
 use ringkeeper_base::sharded_map::ShardedMap;
+use ringkeeper_protocol::sasl::constant_time_eq;
+use sha2::Sha256;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Time for which a member that cannot serve keeps clients waiting for a session, although other servers can. A client
@@ -19,6 +17,9 @@ pub const HANDSHAKE_HOLD: Duration = Duration::from_millis(100);
 /// A starting member with no more than this to load keeps them waiting as in an election. Such a start is slow only on
 /// a busy host, where the other members are often starting, too, and a closed handshake fails a program's first request.
 pub const SHORT_START_BYTES: u64 = 8 << 20;
+
+/// Time that a session's server has to report a ping that the earlier leaders did not list.
+const TIME_TO_CONTRADICT: Duration = Duration::from_millis(500);
 
 /// Volatile state of a live session.
 #[derive(Clone, Debug)]
@@ -200,6 +201,14 @@ impl SessionTable {
     pub fn expired(&self, now: Instant, most: usize) -> Vec<SessionId> {
         self.buckets.range(..=self.counted(now).0).flat_map(|(_, members)| members.iter().copied()).take(most).collect()
     }
+
+    /// Returns bucket, deadline and id of the sessions, in this order, from the given bucket and id on.
+    pub(crate) fn deadlines_from(&self, from: (u64, SessionId)) -> impl Iterator<Item = (u64, Instant, SessionId)> {
+        self.buckets.range(from.0..).flat_map(move |(bucket, members)| {
+            let first = if *bucket == from.0 { from.1 } else { SessionId(i64::MIN) };
+            members.range(first..).map(move |id| (*bucket, Instant(*bucket).plus(self.absent), *id))
+        })
+    }
 }
 
 fn bucket_of(now: Instant, absent: Duration, timeout: Duration, tick_ns: u64) -> u64 {
@@ -255,6 +264,98 @@ pub fn password(id: SessionId) -> [u8; 16] {
     bytes
 }
 
+impl Live {
+    fn silence(&self, counted: Instant) -> Duration {
+        counted.since(self.heard) + self.earlier_silence.unwrap_or_default()
+    }
+}
+
+/// Carries the silence of clients from one leader to the next. If each restarted every timeout, frequent elections
+/// would keep a dead client's locks for ever.
+///
+/// Clients ping after a third of their timeout. So much silence is forgiven, and a healthy client has its whole timeout
+/// after every election.
+impl SessionTable {
+    /// Notes that a session which was just tracked comes from earlier leaders, which had not heard from its client for
+    /// `silence`.
+    pub(crate) fn inherit(&mut self, id: SessionId, silence: Duration) {
+        if let Some(live) = self.live.get_mut(&id) {
+            live.earlier_silence = Some(silence);
+        }
+    }
+
+    /// Moves the deadline of an inherited session forward. Unless its silence `is_certain`, given its server and timeout,
+    /// a ping may have been lost at the very end of its first timeout.
+    pub(crate) fn shorten(&mut self, now: Instant, id: SessionId, is_certain: impl Fn(ServerId, Duration) -> bool) {
+        let counted = self.counted(now);
+        let Some(live) = self.live.get_mut(&id) else { return };
+        let allowed =
+            if is_certain(live.owner.server(), live.timeout) { live.timeout * 4 / 3 } else { live.timeout * 2 };
+        let left = allowed.saturating_sub(live.silence(counted)).max(TIME_TO_CONTRADICT);
+        let bucket = bucket_of(now, self.absent, left, self.tick_ns);
+        if let Some(old) = live.expires.filter(|old| bucket < *old) {
+            live.expires = Some(bucket);
+            self.leave(old, id);
+            self.enter(now, id, left);
+        }
+    }
+
+    /// Returns the sessions whose clients have missed a ping, or were never heard by this leader, with their silence.
+    /// Looks at the `most` that expire first.
+    pub(crate) fn silent(&self, now: Instant, most: usize) -> impl Iterator<Item = (SessionId, Duration)> {
+        self.buckets.values().flatten().take(most).filter_map(move |id| {
+            let live = self.live.get(id).expect("a session in a bucket is live");
+            let silence = live.silence(self.counted(now));
+            (live.earlier_silence.is_some() || silence > live.timeout * 2 / 5).then_some((*id, silence))
+        })
+    }
+}
+
+/// The secret with which a client resumes its session. It cannot be printed, or compared with `==`.
+#[derive(Clone, Copy)]
+pub(crate) struct Password(pub(crate) [u8; 16]);
+
+impl Password {
+    /// Returns the password that ZooKeeper expects, and that anyone can compute from the ID.
+    pub(crate) fn derived(id: SessionId) -> Password {
+        Password(password(id))
+    }
+
+    /// Compares in constant time.
+    pub(crate) fn matches(&self, given: &[u8]) -> bool {
+        constant_time_eq(&self.0, given)
+    }
+}
+
+impl Debug for Password {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        f.write_str("Password(..)")
+    }
+}
+
+/// The key from which one process makes passwords, without a system call for each. It is never stored or sent: other servers
+/// learn each password from the transaction that creates its session.
+#[derive(Clone)]
+pub struct PasswordKey(Hmac<Sha256>);
+
+impl PasswordKey {
+    /// `secret` must come from a cryptographic random number generator, except in simulations.
+    pub fn new(secret: &[u8]) -> PasswordKey {
+        PasswordKey(Hmac::new_from_slice(secret).expect("HMAC takes a key of any length"))
+    }
+
+    pub(crate) fn password(&self, id: SessionId) -> Password {
+        let hash = self.0.clone().chain_update(id.0.to_le_bytes()).finalize().into_bytes();
+        Password(*hash.first_chunk().expect("a hash has 32 bytes"))
+    }
+}
+
+impl Debug for PasswordKey {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        f.write_str("PasswordKey(..)")
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -266,6 +367,8 @@ mod tests {
     const FIRST: Tag = Tag(1);
     const SECOND: Tag = Tag(2);
 
+    const SESSION: SessionId = SessionId(7);
+
     fn at(ms: u64) -> Instant {
         Instant(ms * 1_000_000)
     }
@@ -273,6 +376,19 @@ mod tests {
     fn table() -> SessionTable {
         let mut table = SessionTable::new(TICK);
         table.track(at(0), S, Duration::from_millis(4000), FIRST);
+        table
+    }
+
+    fn at_second(seconds: u64) -> Instant {
+        Instant(seconds * 1_000_000_000)
+    }
+
+    /// Returns a new leader's table with one session, whose timeout is 30 s.
+    fn inherited(silence: u64) -> SessionTable {
+        let mut table = SessionTable::new(Duration::from_secs(1));
+        table.track(at_second(0), SESSION, Duration::from_secs(30), Tag::NONE);
+        table.inherit(SESSION, Duration::from_secs(silence));
+        table.shorten(at_second(0), SESSION, |_, _| true);
         table
     }
 
@@ -355,5 +471,30 @@ mod tests {
             let id = SessionIds::new(ServerId(server), WallMs(1_700_000_000_000)).next(|_| false);
             assert_eq!(Kind::from_owner(id.0), Some(Kind::Ephemeral(id)), "{server}");
         }
+    }
+
+    #[test]
+    fn only_silence_beyond_a_ping_interval_shortens_the_timeout() {
+        let expiry = |silence| (0..).find(|now| !inherited(silence).expired(at_second(*now), 1).is_empty());
+        assert_eq!([0, 10, 25, 99].map(expiry), [31, 31, 16, 1].map(Some));
+    }
+
+    #[test]
+    fn uncertain_silence_is_limited_to_two_timeouts() {
+        let mut table = inherited(0);
+        table.inherit(SESSION, Duration::from_secs(50));
+        table.shorten(at_second(0), SESSION, |_, _| false);
+        assert_eq!((0..).find(|now| !table.expired(at_second(*now), 1).is_empty()), Some(11));
+    }
+
+    #[test]
+    fn silence_adds_up_until_the_client_is_heard() {
+        let mut table = inherited(3);
+        let silence =
+            |table: &SessionTable, now| table.silent(at_second(now), 1).next().map(|(_, time)| time.as_secs());
+        table.excuse(Duration::from_secs(4));
+        assert_eq!(silence(&table, 6), Some(5));
+        table.touch(at_second(6), SESSION);
+        assert_eq!([silence(&table, 16), silence(&table, 19)], [None, Some(13)]);
     }
 }

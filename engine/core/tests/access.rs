@@ -9,8 +9,7 @@ use ringkeeper_core::ids::ConnId;
 use ringkeeper_core::jute::{AclItem, List, Request, SetWatches, append_request};
 use ringkeeper_core::memory::Pressure;
 use ringkeeper_core::replica::ReplicaConfig;
-use ringkeeper_core::sasl::names::NameRules;
-use ringkeeper_core::sasl::{Answer, Exchange, Mechanism, Sasl};
+use ringkeeper_core::sasl::{Answer, Exchange, Mechanism, NameRules, Sasl};
 use std::borrow::Cow;
 use std::sync::Arc;
 

@@ -1,16 +1,12 @@
 //! Execution of commands on a session.
 
-mod config;
-mod subtree;
-
-use crate::command::Command;
+use crate::command::{Command, MembershipChange};
+use crate::ensemble_config::{ClientConfig, client_config, member_list};
 use crate::failure::{self, Failure};
 use crate::output::Output;
-use crate::quotas;
 use crate::settings::ReadFile;
-use config::{emit_config, reconfigure};
-use ringkeeper_client::{Acl, Client, Error, Stat, code};
-use subtree::{delete_all, set_acls, walk};
+use crate::{quotas, status};
+use ringkeeper_client::{Acl, Change, Client, Error, Stat, code, path};
 
 /// Receives the output of a command. Returns an error if the output can no longer be written.
 pub type Sink<'t> = &'t mut dyn FnMut(Output) -> Result<(), Failure>;
@@ -100,4 +96,110 @@ pub fn run(client: &Client, command: &Command, read_file: ReadFile, emit: Sink<'
 /// Returns the stat of a node that must exist.
 fn require_stat(client: &Client, path: &str, watch: bool) -> Result<Stat, Error> {
     client.exists(path, watch)?.ok_or_else(|| Error::refused(code::NO_NODE, Some(path)))
+}
+
+/// Emits the data of `/zookeeper/config`, followed by `stat` if there is one.
+fn emit_config(
+    data: Option<Vec<u8>>,
+    stat: Option<Stat>,
+    as_connect_string: bool,
+    emit: Sink<'_>,
+) -> Result<(), Failure> {
+    let text = data.map_or_else(|| "null".to_owned(), |data| String::from_utf8_lossy(&data).into_owned());
+    if !as_connect_string {
+        return emit(Output::Config { text, stat, committed: false });
+    }
+    let ClientConfig { version, servers } = client_config(&text);
+    emit(Output::Connect { version, servers })?;
+    // With both flags zkCli.sh prints the stat, too.
+    stat.map_or(Ok(()), |stat| emit(Output::Stat { path: "/zookeeper/config".to_owned(), stat }))
+}
+
+fn reconfigure(
+    client: &Client,
+    change: &MembershipChange,
+    version: i64,
+    with_stat: bool,
+    read_file: ReadFile,
+    emit: Sink<'_>,
+) -> Result<(), Failure> {
+    let change = match change {
+        MembershipChange::Incremental { joining, leaving } => {
+            Change { joining: joining.as_deref(), leaving: leaving.as_deref(), members: None }
+        }
+        MembershipChange::Members(members) => Change { members: Some(members), ..Change::default() },
+        MembershipChange::File(file) => {
+            let text = read_file(file).map_err(|error| {
+                let hint = Some("the file must contain the server.N entries of all members, as in zoo.cfg");
+                Failure::new(status::USAGE, format!("Error processing {file}: {error}"), hint)
+            })?;
+            let members = MembershipChange::Members(member_list(&text));
+            return reconfigure(client, &members, version, with_stat, read_file, emit);
+        }
+    };
+    let (data, stat) = client.reconfigure(&change, version)?;
+    let text = String::from_utf8_lossy(&data.unwrap_or_default()).into_owned();
+    emit(Output::Config { text, stat: with_stat.then_some(stat), committed: true })
+}
+
+/// Receives the path of each node of a subtree.
+type Visitor<'t> = &'t mut dyn FnMut(&str) -> Result<(), Failure>;
+
+/// Deletes a subtree in transactions of at most `batch` znodes, so a failure can leave it partly deleted.
+fn delete_all(client: &Client, path: &str, batch: usize, emit: Sink<'_>) -> Result<(), Failure> {
+    path::validate(path).map_err(Error::from)?;
+    let deletion = client.delete_subtree(path, batch)?;
+    let Some(error) = deletion.refused else {
+        return emit(Output::Deleted { path: path.to_owned(), nodes: deletion.found });
+    };
+    let cause = Failure::from(error);
+    let hint = format!(
+        "{}: a znode was created concurrently or is protected; `ls -R {path}` shows what is left",
+        cause.message
+    );
+    Err(Failure { message: "Failed to delete some node(s) in the subtree!".to_owned(), hint: Some(hint), ..cause })
+}
+
+/// Visits a node and everything below it, in the order of zkCli.sh: the children of a node, then everything below each
+/// of them. `watch` sets a data watch on the root, and a child watch on every node.
+fn walk(client: &Client, root: &str, watch: bool, visit: Visitor<'_>) -> Result<(), Failure> {
+    if watch {
+        client.get_data(root, true)?;
+    } else {
+        require_stat(client, root, false)?;
+    }
+    visit(root)?;
+    let mut stack = vec![root.to_owned()];
+    while let Some(path) = stack.pop() {
+        let names = match client.children(&path, watch) {
+            // The node was deleted after it was listed.
+            Err(Error::Refused { code: code::NO_NODE, .. }) => continue,
+            other => other.map_err(|error| failure::for_listing(&path, error))?.0,
+        };
+        let children: Vec<String> = names.iter().map(|name| path::child(&path, name)).collect();
+        children.iter().try_for_each(|child| visit(child))?;
+        stack.extend(children.into_iter().rev());
+    }
+    Ok(())
+}
+
+/// Sets the ACL of each znode of a subtree, parents first. Continues after a rejected change, and reports the first one
+/// at the end. Stops at a znode that cannot be listed, as when the new ACL denies this session READ.
+fn set_acls(client: &Client, root: &str, acl: &[Acl], version: i32) -> Result<(), Failure> {
+    let (mut first_error, mut rejected) = (None, 0);
+    walk(client, root, false, &mut |path| {
+        match client.set_acl(path, acl, version) {
+            Ok(_) | Err(Error::Refused { code: code::NO_NODE, .. }) => {}
+            Err(error @ Error::Refused { .. }) => {
+                rejected += 1;
+                first_error.get_or_insert(error);
+            }
+            Err(error) => return Err(error.into()),
+        }
+        Ok(())
+    })?;
+    let Some(error) = first_error else { return Ok(()) };
+    let mut failure = Failure::from(error);
+    failure.message += &format!(" (ACL unchanged on {rejected} znodes)");
+    Err(failure)
 }

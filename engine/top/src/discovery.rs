@@ -2,23 +2,20 @@
 //! their IDs, because one server has many addresses, and an address such as 127.0.0.1 leads to another server on each
 //! machine.
 
-mod credentials;
-mod server_entries;
-mod session;
-
-pub use credentials::Credentials;
-
 use crate::parallel::in_parallel;
 use crate::sample;
-use ringkeeper_client::{HostList, Tls, address_name};
+use ringkeeper_client::{Client, Error, HostList, Login, Options, Tls, address_name, code};
+use ringkeeper_protocol::server_line::{RawLine, id_from_key};
 use ringkeeper_protocol::text::MemberIds;
-use server_entries::{client_addresses_by_id, entries};
-use session::{fetch_id_by_session, is_denial, read_config};
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::time::Duration;
 
 /// Timeout for a response during discovery.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Short, so that the session of an interrupted discovery expires soon.
+const SESSION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The servers that the user has named, and the members of their ensemble.
 #[derive(Default)]
@@ -189,9 +186,97 @@ pub(crate) fn is_same_address(one: &str, other: &str) -> bool {
     normalize(one) == normalize(other)
 }
 
+/// Credentials for the servers. Four-letter words need only `tls`; the rest is for the sessions that read
+/// `/zookeeper/config` or look up a server's ID.
+#[derive(Clone, Default)]
+pub struct Credentials {
+    pub tls: Option<Tls>,
+    pub login: Option<Login>,
+    /// Scheme and credential for `addauth`.
+    pub auth: Option<(String, Vec<u8>)>,
+}
+
+/// Hides the secrets.
+impl fmt::Debug for Credentials {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Credentials(..)")
+    }
+}
+
+/// Returns `/zookeeper/config`, and the ID of the server that created the session. `credentials.auth` is sent only
+/// after a first attempt was denied; SASL is always used if it is configured.
+fn read_config(servers: &HostList, credentials: &Credentials) -> Result<(String, u64), Error> {
+    let read = |auth: Option<&(String, Vec<u8>)>| {
+        let client = open(servers.clone(), credentials);
+        auth.iter().try_for_each(|(scheme, credential)| client.add_auth(scheme, credential))?;
+        let (data, _) = client.config(false)?;
+        Ok((String::from_utf8_lossy(&data.unwrap_or_default()).into_owned(), connected_server_id(&client)))
+    };
+    match read(None) {
+        Err(error) if is_denial(&error) && credentials.auth.is_some() => read(credentials.auth.as_ref()),
+        result => result,
+    }
+}
+
+fn is_denial(error: &Error) -> bool {
+    matches!(error.code(), Some(code::AUTH_FAILED | code::NO_AUTH | code::SESSION_CLOSED_REQUIRE_AUTH))
+}
+
+fn open(servers: HostList, credentials: &Credentials) -> Client {
+    let mut options =
+        Options::new(servers).with_session_timeout(SESSION_TIMEOUT).with_connection_timeout(RESPONSE_TIMEOUT);
+    options.tls = credentials.tls.clone();
+    options.login = credentials.login.clone();
+    Client::open(options, |_| ())
+}
+
+/// Returns the ID of the server that created the session, which is the top byte of the session ID.
+fn connected_server_id(client: &Client) -> u64 {
+    client.session_id().to_be_bytes()[0].into()
+}
+
+/// Opens a session to learn the ID of the server at an address; `None` if it accepts no session in time.
+fn fetch_id_by_session(server: &str, credentials: &Credentials) -> Option<u64> {
+    let client = open(HostList::parse(server).ok()?, credentials);
+    client.wait_connected(RESPONSE_TIMEOUT).ok()?;
+    Some(connected_server_id(&client))
+}
+
+/// Returns the client addresses in a configuration: `server.1=host:2888:3888:participant;address:2181`. A wildcard
+/// address is replaced by the server's host. If no line has a client address, each host gets `fallback_port`, the port
+/// of the server that reported the lines. If several servers share a host in that case, the result is empty.
+fn client_addresses_by_id(config: &str, fallback_port: u16) -> BTreeMap<u64, String> {
+    let mut found = BTreeMap::new();
+    let mut without_client_port = BTreeMap::new();
+    for (id, line) in entries(config) {
+        if line.client.is_none() {
+            without_client_port.insert(id, line.host());
+        }
+        let Some((address, port)) = line.client_address() else { continue };
+        let is_wildcard = matches!(address, "" | "0.0.0.0" | "[::]" | "[0:0:0:0:0:0:0:0]");
+        let host = if is_wildcard { line.host() } else { address };
+        found.insert(id, address_name(host.trim_matches(['[', ']']), port));
+    }
+    let hosts: BTreeSet<&&str> = without_client_port.values().collect();
+    if found.is_empty() && hosts.len() == without_client_port.len() {
+        return without_client_port.iter().map(|(id, host)| (*id, address_name(host, fallback_port))).collect();
+    }
+    found
+}
+
+/// Returns the `server.N` entries of a configuration, with their IDs.
+fn entries(config: &str) -> impl Iterator<Item = (u64, RawLine<'_>)> {
+    let lines = config.lines().filter_map(|line| line.split_once('='));
+    lines.filter_map(|(key, value)| Some((id_from_key(key)?, RawLine::split(value))))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn clients(config: &str, port: u16) -> Vec<String> {
+        client_addresses_by_id(config, port).into_values().collect()
+    }
 
     #[test]
     fn each_server_is_listed_once() {
@@ -207,5 +292,16 @@ mod tests {
             let members = (1..).zip(members.split_whitespace().map(str::to_owned)).collect();
             assert_eq!(Discovery { named, members, ..Discovery::default() }.names().join(" "), listed);
         }
+    }
+
+    #[test]
+    fn client_addresses_are_derived_from_the_server_entries() {
+        let config = "server.10=zk10:2888:3888:participant;0.0.0.0:2181\nserver.2=zk2:2888:3888:observer;10.0.0.2:2182\n\
+            server.3=[fd00::3]:2888:3888;2183\nserver.4=zk4:2888:3888\nversion=0\nnonsense";
+        assert_eq!(clients(config, 1), ["10.0.0.2:2182", "[fd00::3]:2183", "zk10:2181"]);
+        assert_eq!(clients("", 1), Vec::<String>::new());
+        let without_client_port = "clientPort=2185\nserver.1=zk1:2888:3888\nserver.2=[fd00::2]:2888:3888:observer\n";
+        assert_eq!(clients(without_client_port, 2185), ["zk1:2185", "[fd00::2]:2185"]);
+        assert_eq!(clients("server.1=zk1:2888:3888\nserver.2=zk1:2889:3889\n", 2185), Vec::<String>::new());
     }
 }

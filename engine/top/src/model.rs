@@ -1,16 +1,15 @@
 //! Derives the state of an ensemble from its servers' samples: rates from consecutive samples, and lag relative to the
 //! leader.
 
-mod poll_result;
-
-pub use poll_result::PollResult;
-
 use crate::clients::Clients;
 use crate::health;
 use crate::hot_paths::HotPaths;
 use crate::membership::Surveyed;
 use crate::namespaces::Namespaces;
 use crate::sample::Sample;
+use ringkeeper_certificates::HandshakeFailure;
+use ringkeeper_client::ProbeError;
+use ringkeeper_protocol::text::{Cause, NotServing};
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -278,11 +277,61 @@ fn lag(leader_zxid: u64, applied: u64) -> Lag {
     }
 }
 
+/// Outcome of polling a server.
+#[derive(Clone, PartialEq, Debug)]
+pub enum PollResult {
+    Serving(Box<Sample>),
+    /// The server was reached, but gave no sample.
+    Unavailable(ProbeError),
+    /// The server is running, but the TLS handshake failed; holds the error message.
+    Rejected(HandshakeFailure, String),
+    /// The server could not be reached or did not respond in time, another server has its address, or the leader
+    /// reports it as absent. Holds the reason.
+    Unreachable(String),
+}
+
+impl PollResult {
+    pub fn sample(&self) -> Option<&Sample> {
+        if let PollResult::Serving(sample) = self { Some(sample) } else { None }
+    }
+
+    pub fn role(&self) -> Option<&str> {
+        self.sample()?.role.as_deref()
+    }
+
+    /// Returns true if the server is running, but its state is unknown because it does not accept this caller.
+    pub fn is_rejected(&self) -> bool {
+        use ProbeError::{NotAllowed, Tls, TooManyConnections};
+        matches!(self, PollResult::Rejected(..) | PollResult::Unavailable(Tls | NotAllowed | TooManyConnections))
+    }
+
+    /// Returns why a running server has no leader; `None` if it does not report that it lacks one.
+    pub fn cause(&self) -> Option<Cause<'_>> {
+        let PollResult::Unavailable(ProbeError::NotServing(reason)) = self else { return None };
+        if let NotServing::NoLeader(cause) = NotServing::parse(reason) { Some(cause) } else { None }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ringkeeper_client::ProbeError;
     use ringkeeper_protocol::text::MemberIds;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    fn serving(role: &str, zxid: u64, received: u64) -> PollResult {
+        PollResult::Serving(Box::new(Sample {
+            role: Some(role.into()),
+            zxid: Some(zxid),
+            received: Some(received),
+            connections: Some(2),
+            ..Sample::default()
+        }))
+    }
+
+    fn model() -> Model {
+        Model::new(&["a:1".to_owned(), "b:1".to_owned(), "c:1".to_owned()])
+    }
 
     #[test]
     fn rows_follow_membership_changes() {
@@ -319,22 +368,6 @@ mod tests {
         };
         assert_eq!([counted(&[1]), counted(&[1, 2])], [(1, "not a member".into()), (2, "down: refused".into())]);
     }
-
-    fn serving(role: &str, zxid: u64, received: u64) -> PollResult {
-        PollResult::Serving(Box::new(Sample {
-            role: Some(role.into()),
-            zxid: Some(zxid),
-            received: Some(received),
-            connections: Some(2),
-            ..Sample::default()
-        }))
-    }
-
-    fn model() -> Model {
-        Model::new(&["a:1".to_owned(), "b:1".to_owned(), "c:1".to_owned()])
-    }
-
-    const SECOND: Duration = Duration::from_secs(1);
 
     #[test]
     fn rates_are_computed_from_two_consecutive_samples() {

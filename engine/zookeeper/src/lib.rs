@@ -5,7 +5,7 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `input`, `output`, `cesu8` | integers, strings and vectors in ZooKeeper's archives, with offset and checksum |
+//! | `input`, `output` | integers, strings and vectors in ZooKeeper's archives, with offset and checksum |
 //! | `compression` | decompression of snapshots |
 //! | `snapshot`, `writer` | a snapshot as a stream of items, and back |
 //! | `txn`, `log` | one transaction, and a log file as a stream of them |
@@ -20,7 +20,6 @@
 #![forbid(unsafe_code)]
 
 mod acl_table;
-mod cesu8;
 mod compression;
 mod convert;
 mod data_tree;

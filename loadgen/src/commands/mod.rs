@@ -50,11 +50,11 @@ commands! {
     Distance(distance::args::DistanceArgs),
     Probe(probe::ProbeArgs),
     Compare(compare::args::CompareArgs),
-    SelfTest(self_test::args::SelfTestArgs),
+    SelfTest(self_test::SelfTestArgs),
     Report(report::ReportArgs),
     Verify(verify::args::VerifyArgs),
-    Watch(watch::args::WatchArgs),
-    Sessions(sessions::args::SessionsArgs),
+    Watch(watch::WatchArgs),
+    Sessions(sessions::SessionsArgs),
     Neighbours(neighbours::args::NeighboursArgs),
     Worker(run::worker::WorkerArgs),
 }
@@ -88,20 +88,16 @@ mod tests {
             " p98 got.p99 get.rate get",
         );
         let sessions = "opened lost expired failed-attempts memory core";
-        check_names::<sessions::results::SessionsResults>(
+        check_names::<sessions::SessionsResults>(
             "ping.p99.9 back.max all-back",
             sessions,
             " back ping.p98 all-back.p99",
         );
-        check_names::<watch::results::WatchResults>(
-            "sent.max answered.p99.9 last.p99",
-            "rate cpu",
-            " last sent.p98 rate.p99",
-        );
+        check_names::<watch::WatchResults>("sent.max answered.p99.9 last.p99", "rate cpu", " last sent.p98 rate.p99");
         let probe = "uring-dsync.p99 buffered.p99.9 loopback.p50 wake.max timer.p99 server.p99.99";
         check_names::<probe::ProbeResults>(probe, "", " uring-dsync disk.p99 wake.p98");
         let self_test = "p50 p99 p99.9 max service.p50 service.max";
-        check_names::<self_test::results::SelfTestResults>(self_test, "rate cpu", " mean p98 service");
+        check_names::<self_test::SelfTestResults>(self_test, "rate cpu", " mean p98 service");
         let distance = "round-trips leader-changes lost expired";
         check_names::<distance::results::DistanceResults>(
             "writes.p99 reads.max without-leader without-follower back",

@@ -15,7 +15,6 @@ mod html_head;
 mod labels;
 pub mod markup;
 pub mod model;
-mod overlap;
 pub mod page;
 pub mod sections;
 mod settings;

@@ -1,14 +1,14 @@
 //! Prepares the start of a variant's servers: directories, ports, configuration files and commands.
 
 use super::metrics::Source;
-use super::ports::free_ports;
 use super::settings::Settings;
 use super::variant::{CONFIG_PLACEHOLDER, Commands, DIR_PLACEHOLDER, SETTINGS_PLACEHOLDER, System, Variant};
 use crate::arguments::placeholder;
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use std::fs;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU32, Ordering};
 
 /// Settings of all systems unless the user sets others: many clients connect from loopback, and loadgen uses
 /// four-letter words.
@@ -209,5 +209,44 @@ fn command_line(system: &System, config: String) -> Vec<String> {
             line
         }
         System::Command(_) => unreachable!("`add_commands` plans a command variant"),
+    }
+}
+
+/// Returns ports that are free now, without reserving them. They are below Linux's default ephemeral range, so that
+/// no outgoing connection takes one before the server listens.
+fn free_ports(count: usize) -> Result<Vec<u16>> {
+    static ATTEMPTS: AtomicU32 = AtomicU32::new(0);
+    const FIRST_PORT: u32 = 10_000;
+    const PORT_COUNT: u32 = 22_000;
+    const PID_STRIDE: u32 = 7919;
+    let mut listeners = Vec::new();
+    for _ in 0..PORT_COUNT {
+        // The prime stride makes processes with close IDs search far apart. The counter only has to yield distinct
+        // values, so relaxed ordering is enough.
+        let n = std::process::id().wrapping_mul(PID_STRIDE).wrapping_add(ATTEMPTS.fetch_add(1, Ordering::Relaxed));
+        // All listeners are held until the last port is found, so the ports differ.
+        if let Ok(port) = u16::try_from(FIRST_PORT + n % PORT_COUNT)
+            && let Ok(listener) = TcpListener::bind(("127.0.0.1", port))
+        {
+            listeners.push((port, listener));
+        }
+        if listeners.len() == count {
+            return Ok(listeners.into_iter().map(|(port, _)| port).collect());
+        }
+    }
+    bail!("cannot find {count} free ports on loopback")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ports_differ_and_are_free() {
+        let mut ports = free_ports(9).unwrap();
+        assert!(ports.iter().all(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok()));
+        ports.sort_unstable();
+        ports.dedup();
+        assert_eq!(ports.len(), 9);
     }
 }

@@ -12,7 +12,6 @@ pub mod launch;
 pub mod metrics;
 #[allow(dead_code, reason = "only tests inject faults")]
 pub mod null_server;
-mod ports;
 pub mod process;
 pub mod role;
 pub mod rotation;

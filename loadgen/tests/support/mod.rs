@@ -3,7 +3,7 @@
 pub mod certificates;
 pub mod comparison;
 pub mod ensemble;
-#[path = "../../src/servers/null_server/mod.rs"]
+#[path = "../../src/servers/null_server.rs"]
 pub mod null_server;
 
 pub use ringkeeper_test_harness::ports::free_port;

@@ -5,7 +5,7 @@
 //!  off size field
 //!    0   6  "RKPEER"
 //!    6   1  rejection     0: accepted; else the reason for closing the connection after this hello
-//!    7   1  flags         1: the sender authenticates with SASL (`sasl/`);
+//!    7   1  flags         1: the sender authenticates with SASL (`sasl.rs`);
 //!                        2: the sender follows an address hint (`steps/discovery.rs`);
 //!                        4: a rejection has the sender's former ensemble as `incarnation`
 //!                        (`steps/former_ensemble.rs`);

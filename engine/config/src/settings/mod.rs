@@ -19,7 +19,6 @@ mod resolve;
 mod setting;
 mod shell;
 pub(crate) mod sources;
-mod spelling;
 pub mod units;
 mod validation;
 pub mod values;

@@ -2,7 +2,7 @@
 
 use super::key_type::{ENV_PREFIX, Effect, Key, Kind, parse_int};
 use super::problem::{Problem, Problems};
-use super::{Setting, Source, keys, plausibility, reading, spelling, units};
+use super::{Setting, Source, keys, plausibility, reading, units};
 use ringkeeper_core::zookeeper_settings;
 
 /// Reports an unknown key. Outside the command line it is a warning, because ZooKeeper hands unknown keys on to Java
@@ -91,15 +91,14 @@ pub(super) fn intended_key(given: &Setting) -> Option<&'static Key> {
         (None, Source::Env(variable)) if given.source.is_ringkeeper_variable() => {
             // The common prefix would make all variables look alike.
             let bare = |variable: &str| variable.strip_prefix(ENV_PREFIX).unwrap_or(variable).to_owned();
-            let closest =
-                spelling::closest_match(&bare(variable), keys::all().filter_map(|key| Some(bare(&key.env()?))))?;
+            let closest = closest_match(&bare(variable), keys::all().filter_map(|key| Some(bare(&key.env()?))))?;
             return keys::all().find(|key| key.env().is_some_and(|variable| bare(&variable) == closest));
         }
-        (None, _) => spelling::closest_match(name, keys::all().map(|key| key.name)),
+        (None, _) => closest_match(name, keys::all().map(|key| key.name)),
         (Some(family), _) if family.effect != Effect::Supported && zookeeper_settings::find(name).is_none() => {
             // Only two of the four stores have their role in their name.
             let name = name.replace(".server.key", ".key").replace(".client.trust", ".trust");
-            spelling::closest_match(&name, keys::all().filter(|key| !key.family).map(|key| key.name))
+            closest_match(&name, keys::all().filter(|key| !key.family).map(|key| key.name))
         }
         _ => None,
     };
@@ -113,4 +112,53 @@ fn describe_expected(key: &Key) -> String {
         Some(example) => format!(", for example {}={example}", key.name),
     };
     format!("expected {}{unit}{example}", key.validity())
+}
+
+/// Returns the candidate with the fewest edits from `name`, ignoring case; `None` if none is close enough to be a
+/// typing error. The prefix `zookeeper.` of a Java system property is ignored in `name`. Candidates are ASCII.
+fn closest_match<C: AsRef<str> + Ord>(name: &str, candidates: impl Iterator<Item = C>) -> Option<C> {
+    /// Bounds the time spent on a very long line.
+    const MAX_COMPARED_CHARS: usize = 200;
+    /// A longer name may have more typing errors.
+    const CHARS_PER_EDIT: usize = 4;
+    const MAX_EDITS: usize = 4;
+    let lower = |name: &str| name.chars().take(MAX_COMPARED_CHARS).collect::<String>().to_ascii_lowercase();
+    let wanted = lower(name.strip_prefix("zookeeper.").unwrap_or(name));
+    let length = wanted.chars().count();
+    let tolerance = (length / CHARS_PER_EDIT).clamp(1, MAX_EDITS);
+    let mut is_wanted = [false; 256];
+    for byte in wanted.bytes() {
+        is_wanted[usize::from(byte)] = true;
+    }
+    // Counting edits is slow, so two lower bounds exclude most candidates first: the difference in length, and the
+    // number of characters that `wanted` does not contain.
+    let may_be_close = |candidate: &str| {
+        let mut foreign = candidate.bytes().filter(|byte| !is_wanted[usize::from(byte.to_ascii_lowercase())]);
+        candidate.len().abs_diff(length) <= tolerance && foreign.nth(tolerance).is_none()
+    };
+    let scored = candidates
+        .filter(|candidate| may_be_close(candidate.as_ref()))
+        .map(|candidate| (strsim::levenshtein(&wanted, &lower(candidate.as_ref())), candidate));
+    scored.filter(|(distance, _)| *distance <= tolerance).min().map(|(_, candidate)| candidate)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn typos_get_a_suggestion_and_unrelated_names_do_not() {
+        let names = || ["dataDir", "dataLogDir", "tickTime", "maxClientCnxns"].map(str::to_owned).into_iter();
+        let check =
+            |name, expected: Option<&str>| assert_eq!(closest_match(name, names()).as_deref(), expected, "{name}");
+        check("datadir", Some("dataDir"));
+        check("dataLogdirs", Some("dataLogDir"));
+        check("maxClientConns", Some("maxClientCnxns"));
+        check("zookeeper.tickTim", Some("tickTime"));
+        check("java.security.auth.login.config", None);
+        check("tickTimeXY", Some("tickTime"));
+        check("tiXYTime", Some("tickTime"));
+        check("tXYZTime", None);
+        check("", None);
+    }
 }

@@ -8,7 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use regex::{Regex, RegexBuilder};
 use ringkeeper_core::acl::DigestAlgorithm;
-use ringkeeper_core::sasl::names::NameRules;
+use ringkeeper_core::sasl::NameRules;
 use ringkeeper_core::text::NotDurable;
 use ringkeeper_txnlog::config::Durability;
 use std::time::Duration;

@@ -37,7 +37,7 @@ use admin::Admin;
 use ensemble::Ensemble;
 use limits::Limits;
 use ringkeeper_core::frontend::ClickHouseConfig;
-use ringkeeper_core::sasl::names::NameRules;
+use ringkeeper_core::sasl::NameRules;
 use std::path::PathBuf;
 use std::time::Duration;
 use tls::Tls;

@@ -5,7 +5,7 @@ use super::jaas_source::{check_implicit_jaas_file, jaas_source, read_section};
 use crate::UnusablePath;
 use crate::settings::problem::Problems;
 use crate::settings::{Settings, keys};
-use ringkeeper_core::sasl::names::NameRules;
+use ringkeeper_core::sasl::NameRules;
 
 /// Settings for the SASL authentication of clients.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -6,7 +6,6 @@
 //! updated, the members go to a file in the data directory, which is never read.
 
 mod contradiction;
-mod read_only;
 mod static_file;
 mod steps;
 mod writer;

@@ -2,9 +2,8 @@
 
 use super::Checkpoint;
 use super::frames_file::{self, file_name, read_head};
-use super::identity::{IDENTITY_FILE, identity_content, lost_identity_error, read_identity};
-use super::inventory::{CORRUPT_PREFIX, DataFile, Inventory};
-use super::reached_marker::{marker_content, marker_name, parse_marker};
+use super::identity::{IDENTITY_FILE, identity_content, lost_identity_error, parse_hex, read_identity};
+use super::inventory::{CORRUPT_PREFIX, DataFile, Inventory, REACHED_PREFIX};
 use crate::directories::IGNORED_NAMES;
 use crate::files::{create, names, write_atomically};
 use crate::reserve::Reserve;
@@ -14,6 +13,7 @@ use anyhow::Context as _;
 use ringkeeper_core::ids::{WallMs, Zxid};
 use ringkeeper_txnlog::disk::ViewDisk;
 use ringkeeper_txnlog::snapshot::{SnapshotReader, snapshot_name, snapshot_tmp_name};
+use serde_json::{Value, json};
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Write};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _};
@@ -278,6 +278,24 @@ pub fn sync_directory(dir: &Path) -> io::Result<()> {
     }
 }
 
+/// Returns the name of `reached.<zxid>`, the marker of a backup's newest state. It holds the server's last checkpoint.
+fn marker_name(zxid: Zxid) -> String {
+    format!("{REACHED_PREFIX}{:016x}", zxid.0)
+}
+
+fn marker_content(Checkpoint { zxid, digest }: Checkpoint) -> Value {
+    let [zxid, digest] = [zxid.0, digest].map(|number| format!("{number:016x}"));
+    let crc = crc32c::crc32c(format!("{zxid}{digest}").as_bytes());
+    json!({"zxid": zxid, "digest": digest, "crc": format!("{crc:08x}")})
+}
+
+/// Returns `None` for a marker that is empty or corrupt, which must not prevent a restore.
+fn parse_marker(text: &[u8]) -> Option<Checkpoint> {
+    let marker: Value = serde_json::from_slice(text).ok()?;
+    let reported = Checkpoint { zxid: Zxid(parse_hex(&marker["zxid"])?), digest: parse_hex(&marker["digest"])? };
+    (marker["crc"] == marker_content(reported)["crc"]).then_some(reported)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -330,5 +348,13 @@ mod tests {
         assert_eq!(lock_error(tmp.path()), None, "the leftover of a failed first run");
         fs::write(tmp.path().join(IDENTITY_FILE), r#"{"format":2,"ensemble":"0000000000000009"}"#).unwrap();
         assert!(lock_error(tmp.path()).unwrap().contains("format 2, but this release reads format 1"));
+    }
+
+    #[test]
+    fn a_corrupt_marker_is_ignored() {
+        let reported = Checkpoint { zxid: Zxid(7), digest: 0xabc };
+        let text = marker_content(reported).to_string();
+        assert_eq!(parse_marker(text.as_bytes()), Some(reported));
+        assert_eq!(parse_marker(text.replace("abc", "abd").as_bytes()), None);
     }
 }

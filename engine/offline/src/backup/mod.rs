@@ -17,7 +17,6 @@ mod local;
 #[cfg(test)]
 mod memory_tests;
 mod point_in_time;
-mod reached_marker;
 mod restore;
 mod run;
 mod server_history;

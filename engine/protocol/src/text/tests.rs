@@ -1,5 +1,3 @@
-//! The literals are what releases print. They must stay: tools and servers of different releases work together.
-
 use super::NotServing::{CatchingUp, DiskFull, NoLeader, Starting, Unknown};
 use super::*;
 
@@ -114,4 +112,12 @@ fn the_durability_note_round_trips_with_the_text_of_release_0_6() {
     let text = "log.durability is interval:10, so a power failure can lose acknowledged writes";
     assert_eq!(NotDurable("interval:10").to_string(), text);
     assert_eq!([text, "the disk is slow, so"].map(NotDurable::parse), [Some(NotDurable("interval:10")), None]);
+}
+
+#[test]
+fn only_control_characters_change() {
+    let ordinary = "CN=O'Neil\\, \"grün\" e\u{301} \\n";
+    assert_eq!(escape_controls(ordinary), ordinary);
+    assert_eq!(escape_controls("ü\0\t\n\r\x1b\x7f\u{9b}"), r"ü\u{0}\t\n\r\u{1b}\u{7f}\u{9b}");
+    assert_eq!(escape_controls_in_lines("a\tb\r\n\x1b"), "a\tb\\r\n\\u{1b}");
 }

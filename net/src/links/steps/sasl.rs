@@ -1,4 +1,4 @@
-//! Drives the SASL exchange of a connection. `links/sasl/` has its frames and its state.
+//! Drives the SASL exchange of a connection. `links/sasl.rs` has its frames and its state.
 
 use super::links::Links;
 use crate::links::close_reason::CloseReason;

@@ -4,7 +4,6 @@ mod lookahead;
 mod parked;
 mod reaper;
 mod state;
-mod window;
 
 pub(crate) use lookahead::Lookahead;
 pub(crate) use parked::{Closing, Reconfiguring, Removing, Task, Wait, Weight, address_of};

@@ -3,7 +3,6 @@
 
 use super::parked::{Closing, Parked, Task, Weight};
 use super::reaper::Reaper;
-use super::window::Window;
 use crate::frame::FrameBuf;
 use crate::ids::{Instant, ServerId, SessionId, Tag, Zxid};
 use crate::invariant::{Violation, require};
@@ -14,7 +13,8 @@ use crate::replica::iteration::millis;
 use crate::replica::state::{Decision, ForwardedDecision, ReplicaMessage, SilentSessions};
 use crate::session::SessionTable;
 use crate::tree::{ENDED_PATH, SessionEntry, Tree};
-use std::collections::BTreeMap;
+use crate::work::Work;
+use std::collections::{BTreeMap, VecDeque};
 
 /// Steps of a replacement, for which requests wait.
 #[derive(Debug)]
@@ -165,5 +165,29 @@ impl LeaderState {
     pub fn invariants(&self) -> Result<(), Violation> {
         require(self.batch.is_empty(), "the leader proposes its batch in the iteration that prepares it")?;
         self.parked.invariants()
+    }
+}
+
+/// Expensive transactions that are proposed and not applied yet. Every later transaction waits for their work.
+#[derive(Debug, Default)]
+pub(crate) struct Window {
+    transactions: VecDeque<(Zxid, Work)>,
+    work: Work,
+}
+
+impl Window {
+    pub fn work(&self) -> Work {
+        self.work
+    }
+
+    pub fn proposed(&mut self, zxid: Zxid, work: Work) {
+        self.transactions.push_back((zxid, work));
+        self.work += work;
+    }
+
+    pub fn applied(&mut self, zxid: Zxid) {
+        while let Some((_, work)) = self.transactions.pop_front_if(|(proposed, _)| *proposed <= zxid) {
+            self.work -= work;
+        }
     }
 }

@@ -1,11 +1,11 @@
 //! Accepts the connections of a port, performs their TLS handshakes, and hands them to hyper.
 
 use super::connections::{Connections, Slot};
+use super::exchange;
 use super::http_version::AlwaysHttp11;
 use super::origin::HostPolicy;
 use super::pace::PacedSocket;
 use super::workers::Workers;
-use super::{exchange, header_case};
 use crate::admin::authorization::Caller;
 use crate::admin::context::AdminContext;
 use crate::admin::routes::Site;
@@ -15,6 +15,8 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use ringkeeper_net::{TlsEndpoint, begins_tls};
 use socket2::SockRef;
+use std::cell::RefCell;
+use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -38,6 +40,9 @@ const MAX_UNSENT_BYTES: u32 = 128 << 10;
 /// Pause after a failure to accept: file descriptors may have run out.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
+/// A request with the headers that are not written in title case.
+const TEMPLATE: &[u8] = b"GET / HTTP/1.0\r\nlast_zxid:\r\nsnapshot_size:\r\nensemble:\r\nWWW-Authenticate:\r\n\r\n";
+
 /// TLS settings of a port.
 #[derive(Debug, Clone)]
 pub(crate) struct PortTls {
@@ -59,7 +64,7 @@ pub(super) struct Port {
     pub(super) context: Arc<AdminContext>,
     pub(super) hosts: HostPolicy,
     pub(super) workers: Workers,
-    /// Letter case of the response headers; see [`header_case::record_spellings`].
+    /// Letter case of the response headers; see [`record_spellings`].
     pub(super) header_spellings: Extensions,
     tls: Option<PortTls>,
 }
@@ -91,7 +96,7 @@ pub(crate) fn serve(
     let runtime = tokio::runtime::Builder::new_current_thread().thread_name("admin-worker").enable_all().build()?;
     listener.set_nonblocking(true)?;
     let listener = runtime.block_on(async { TcpListener::from_std(listener) })?;
-    let header_spellings = runtime.block_on(header_case::record_spellings());
+    let header_spellings = runtime.block_on(record_spellings());
     let port = Arc::new(Port { site, context, hosts, workers: Workers::new(), header_spellings, tls });
     std::thread::Builder::new().name("admin".into()).spawn(move || runtime.block_on(accept(listener, port)))?;
     Ok(())
@@ -215,4 +220,18 @@ async fn close(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()
         while stream.read(&mut buffer).await.is_ok_and(|read| read > 0) {}
     };
     Ok(timeout(LINGER_TIMEOUT, discard).await?)
+}
+
+/// Returns the extensions that make a response spell its headers as `TEMPLATE` does. hyper writes all names in
+/// lowercase or all in title case, unless a response carries the spellings that hyper recorded in a request.
+async fn record_spellings() -> Extensions {
+    let recorded = RefCell::new(Extensions::new());
+    let record = service_fn(|request: hyper::Request<_>| {
+        recorded.replace(request.into_parts().0.extensions);
+        std::future::ready(Ok::<_, Infallible>(hyper::Response::new(String::new())))
+    });
+    let connection = TokioIo::new(tokio::io::join(TEMPLATE, tokio::io::sink()));
+    let served = http1::Builder::new().preserve_header_case(true).half_close(true).serve_connection(connection, record);
+    served.await.expect("the template is a valid request");
+    recorded.into_inner()
 }

@@ -5,7 +5,6 @@
 
 mod connections;
 mod exchange;
-mod header_case;
 mod http_version;
 mod listener;
 mod origin;
