@@ -315,6 +315,8 @@ fn read_head(mut stream: Box<dyn Stream>) -> anyhow::Result<HttpResponse> {
         let read = match stream.read(&mut chunk) {
             // A peer that closes with unread input resets the connection.
             Err(error) if error.kind() == io::ErrorKind::ConnectionReset => 0,
+            // A read with a timeout ends when the process is suspended and resumed.
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
             read => read?,
         };
         anyhow::ensure!(
@@ -366,8 +368,10 @@ impl HttpResponse {
         to.write_all(&self.buffered_body)?;
         let mut chunk = vec![0; CHUNK_BYTES];
         while transferred < length {
-            let read =
-                self.stream.read(&mut chunk).map_err(|error| with_operation("receiving the response", &error))?;
+            let read = match self.stream.read(&mut chunk) {
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                read => read.map_err(|error| with_operation("receiving the response", &error))?,
+            };
             anyhow::ensure!(read > 0, "the connection was closed after {transferred} of {length} bytes");
             to.write_all(&chunk[..read])?;
             transferred += read as u64;
@@ -437,6 +441,34 @@ mod tests {
         assert!(send(&mut sent, "head ", body(4), &mut |_| {}).is_ok());
         assert_eq!(sent, b"head body");
         assert!(matches!(send(&mut sent, "", body(5), &mut |_| {}), Err(SendError::Body(_))));
+    }
+
+    #[test]
+    fn an_interrupted_read_is_repeated() {
+        /// Returns one byte at a time, each after an interruption.
+        struct Interrupting(&'static [u8], bool);
+
+        impl Read for Interrupting {
+            fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+                self.1 = !self.1;
+                if self.1 { Err(io::ErrorKind::Interrupted.into()) } else { self.0.read(&mut buffer[..1]) }
+            }
+        }
+
+        impl Write for Interrupting {
+            fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+                Ok(bytes.len())
+            }
+
+            fn flush(&mut self) -> io::Result<()> {
+                Ok(())
+            }
+        }
+
+        let stream = Interrupting(b"HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nbody", false);
+        let mut body = Vec::new();
+        read_head(Box::new(stream)).unwrap().save(&mut body, &mut |_| {}).unwrap();
+        assert_eq!(body, b"body");
     }
 
     #[test]
