@@ -46,12 +46,11 @@ fn section<'a>(help: &'a str, heading: &'a str) -> impl Iterator<Item = &'a str>
     lines.filter(|line| line.len() - line.trim_start().len() <= 4).filter_map(|line| line.split_whitespace().next())
 }
 
-/// Checks that `file` lists exactly these names. With `WRITE_SURFACE=1`, it is rewritten instead.
+/// Checks that `file` lists exactly these names. With `WRITE_SURFACE=1`, it is rewritten first.
 pub fn must_contain(now: &BTreeSet<String>, file: &Path) {
     if std::env::var_os("WRITE_SURFACE").is_some() {
         let all: Vec<&str> = now.iter().map(String::as_str).collect();
         std::fs::write(file, all.join("\n") + "\n").unwrap();
-        return;
     }
     let recorded: BTreeSet<String> = std::fs::read_to_string(file).unwrap().lines().map(str::to_owned).collect();
     let gone: Vec<&String> = recorded.difference(now).collect();
