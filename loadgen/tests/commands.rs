@@ -1,7 +1,6 @@
 //! Tests of `loadgen probe`, `self-test`, `fill` and `sessions`, and of the released command lines.
 
-use crate::support::null_server::NullServer;
-use crate::support::null_server::behaviour::{Behaviour, Handshake};
+use crate::support::null_server::{Behaviour, Handshake, NullServer};
 use crate::support::{NOBODY, finish, loadgen, logged_by, number, start, surface, wait_until};
 use std::net::Ipv4Addr;
 use std::path::Path;

@@ -1,8 +1,7 @@
 //! Tests of errors and their messages, of help texts, and of interrupts.
 
 use crate::support::ensemble::Ensemble;
-use crate::support::null_server::NullServer;
-use crate::support::null_server::behaviour::{Behaviour, Fault, Handshake};
+use crate::support::null_server::{Behaviour, Fault, Handshake, NullServer};
 use crate::support::{NOBODY, Ran, finish, loadgen, metric, number, signal, start, wait_until};
 use std::fs;
 use std::io::copy;

@@ -1,7 +1,6 @@
 //! Tests of `loadgen report`, from files to a page.
 
-use crate::support::null_server::NullServer;
-use crate::support::null_server::behaviour::Behaviour;
+use crate::support::null_server::{Behaviour, NullServer};
 use crate::support::{Ran, loadgen, skipped};
 use serde_json::{Map, Value};
 use std::fs;

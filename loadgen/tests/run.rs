@@ -1,7 +1,6 @@
 //! Tests of `loadgen run` against the null server: counts, latencies, the document.
 
-use crate::support::null_server::NullServer;
-use crate::support::null_server::behaviour::{Behaviour, Fault};
+use crate::support::null_server::{Behaviour, Fault, NullServer};
 use crate::support::{finish, intervals_in, loadgen, logged_by, number, signal, start, wait_until};
 use serde_json::Value;
 use std::sync::atomic::Ordering;

@@ -24,7 +24,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::atomic::Ordering;
 
 impl null_server::NullServer {
-    pub fn start(behaviour: null_server::behaviour::Behaviour) -> null_server::NullServer {
+    pub fn start(behaviour: null_server::Behaviour) -> null_server::NullServer {
         null_server::NullServer::spawn(behaviour).unwrap()
     }
 
