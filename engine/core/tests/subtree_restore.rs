@@ -11,13 +11,18 @@ use ringkeeper_core::subtree::{Batch, History, Plan, Subtree, Write, Znode};
 use ringkeeper_core::tree::{FORMAT_LEVEL, Kind};
 
 /// Returns a server at a format level, and a connection of its admin server.
-fn start(level: u32) -> (Server, ConnId) {
+fn start_unfinalized() -> (Server, ConnId) {
     let mut server = Server::start();
     let own = server.frontend.open_own(server.now);
     server.connect(own, 0, &[0; 16]);
     server.sync();
     server.connected(own);
-    server.call(own, &Request::Reconfig(Reconfig::finalize_to(level))).unwrap();
+    (server, own)
+}
+
+fn start() -> (Server, ConnId) {
+    let (mut server, own) = start_unfinalized();
+    server.call(own, &Request::Reconfig(Reconfig::finalize_to(FORMAT_LEVEL))).unwrap();
     (server, own)
 }
 
@@ -49,7 +54,7 @@ fn restore(server: &mut Server, own: ConnId, source: &Subtree, root: &str) -> us
 #[test]
 fn random_changes_are_undone_and_no_version_or_counter_falls() {
     for seed in 0..40 {
-        let ((mut server, own), mut rng) = (start(FORMAT_LEVEL), Rng::new(seed));
+        let ((mut server, own), mut rng) = (start(), Rng::new(seed));
         let mut change = |server: &mut Server| {
             for _ in 0..150 {
                 let path: String = (0..=rng.below(3)).map(|_| ["/a", "/a-b"][rng.below(2) as usize]).collect();
@@ -72,7 +77,7 @@ fn random_changes_are_undone_and_no_version_or_counter_falls() {
         }
         assert_eq!(Subtree::copy(&server.tree, "/a-b").znodes()[1..], neighbour.znodes()[1..]);
 
-        let (mut empty, own) = start(FORMAT_LEVEL);
+        let (mut empty, own) = start();
         restore(&mut empty, own, &source, "/a");
         assert_eq!(Subtree::copy(&empty.tree, "/a").znodes()[1..], source.znodes()[1..], "seed {seed}");
     }
@@ -80,7 +85,7 @@ fn random_changes_are_undone_and_no_version_or_counter_falls() {
 
 #[test]
 fn an_empty_queue_keeps_a_huge_counter_and_an_existing_ancestor_is_not_reverted() {
-    let (mut server, own) = start(FORMAT_LEVEL);
+    let (mut server, own) = start();
     server.call(own, &create("/a", b"newer", 0)).unwrap();
     let source =
         Subtree::new("/a/b/q", vec![znode("/a"), znode("/a/b"), Znode { counter: 1_000_000_000, ..znode("/a/b/q") }]);
@@ -109,7 +114,7 @@ fn neither_value_shows_under_the_other_acl_wherever_the_restore_stops() {
     };
     for (old, new) in acls.iter().flat_map(|old| acls.iter().map(move |new| (old, new))) {
         for steps in 0..=3 {
-            let ((mut server, own), source) = (start(FORMAT_LEVEL), state(b"old", old));
+            let ((mut server, own), source) = (start(), state(b"old", old));
             restore(&mut server, own, &state(b"new", new), "/a");
             for batch in plan(&server, &source, "/a").iter().take(steps) {
                 assert_eq!(send(&mut server, own, batch), ErrorCode::Ok);
@@ -126,7 +131,7 @@ fn neither_value_shows_under_the_other_acl_wherever_the_restore_stops() {
 
 #[test]
 fn a_client_that_changes_a_znode_between_two_steps_stops_the_restore() {
-    let (mut server, own) = start(FORMAT_LEVEL);
+    let (mut server, own) = start();
     let state = |data: u8, acl| Subtree::new("/a", vec![Znode { data: Some([data].into()), acl, ..znode("/a") }]);
     let (open, hidden) = (state(1, None), state(2, Some([Acl::new(perms::WRITE, "world", "anyone")].into())));
     restore(&mut server, own, &open, "/a");
@@ -143,7 +148,7 @@ fn a_client_that_changes_a_znode_between_two_steps_stops_the_restore() {
 fn a_znode_that_appears_after_the_plan_is_not_overwritten() {
     let source = Subtree::new("/a", vec![Znode { data: Some([7].into()), ..znode("/a") }, znode("/a/b")]);
     for (data, result) in [(7, ErrorCode::Ok), (8, ErrorCode::NodeExists)] {
-        let (mut server, own) = start(FORMAT_LEVEL);
+        let (mut server, own) = start();
         let batch = plan(&server, &source, "/a").remove(0);
         server.call(own, &create("/a", &[data], 0)).unwrap();
         assert_eq!(send(&mut server, own, &batch), result);
@@ -210,7 +215,7 @@ fn numbers_continue_after_the_later_log_unless_the_znode_did_not_change() {
 
 #[test]
 fn a_container_that_is_reaped_between_two_batches_is_created_again() {
-    let (mut server, own) = start(FORMAT_LEVEL);
+    let (mut server, own) = start();
     let leaves = (0..998).map(|n| format!("/a/{n}")).chain((0..5_000).map(|n| format!("/a/c/{n}")));
     let parents = [
         znode("/a"),
@@ -232,9 +237,9 @@ fn a_rejected_batch_changes_nothing() {
         znodes: paths.iter().map(|path| znode(path)).collect(),
         if_exists: Vec::new(),
     };
-    let (mut server, own) = start(1);
+    let (mut server, own) = start_unfinalized();
     assert_eq!(send(&mut server, own, &batch(&["/a"])), ErrorCode::Unimplemented);
-    let (mut server, own) = start(FORMAT_LEVEL);
+    let (mut server, own) = start();
     let client = server.client();
     server.call(client, &create("/lock", b"", 1)).unwrap();
     assert_eq!(send(&mut server, client, &batch(&["/a"])), ErrorCode::Unimplemented);

@@ -132,7 +132,7 @@ fn invalid_myid_is_rejected() {
         assert_eq!(id(), Err(vec![said]));
     }
     std::fs::write(&myid, [0xff, b'1']).unwrap();
-    assert!(id().unwrap_err()[0].contains("is not an integer"));
+    assert!(id().unwrap_err()[0].contains("is not UTF-8 text"));
     std::fs::write(&myid, "7").unwrap();
     assert!(id().unwrap_err()[0].starts_with(&format!("{myid_path}: server.id=7 is not among the configured")));
     std::fs::remove_file(&myid).unwrap();
