@@ -196,3 +196,24 @@ fn an_ensemble_that_grows_from_a_standalone_takeover_does_not_finalize_itself() 
         assert_eq!(pair.servers[0].tree.admissions().was_finalized(), finalizes);
     }
 }
+
+#[test]
+fn an_ensemble_that_replaces_a_lost_majority_does_not_finalize_a_takeover() {
+    for (ensemble, finalizes) in [(7, true), (EnsembleOrigin::Takeover.id(7), false)] {
+        let (accepted, current, standing) = (Epoch(1), Epoch(1), Standing::Member);
+        let survivor = Epochs { accepted, current, ensemble, standing, shared: true, ..Epochs::default() };
+        let mut servers = [(1, survivor), (2, Epochs::default())].map(|(id, epochs)| {
+            let (quorum, leave) = (Quorum::majority([1, 2].map(ServerId)), (id == 1).then_some(ensemble));
+            let config = ReplicaConfig { quorum, leave, ..config(id) };
+            Server::recover(config, FrontendConfig::default(), epochs, Tree::new())
+        });
+        unite(&mut servers);
+        let mut pair = Pair { servers, leader: 0, follower: 1 };
+        pair.settle();
+        for server in &pair.servers {
+            assert_ne!(server.replica.ensemble_id(), ensemble);
+            assert_eq!(server.tree.admissions().was_finalized(), finalizes);
+            assert_eq!(server.replica.derives_passwords(&server.tree), !finalizes);
+        }
+    }
+}

@@ -4,6 +4,7 @@
 use super::storage::record_membership;
 use super::{Effect, Notice, Quorum, RoleStatus, Shared, Status, Unsettled, VotingRights, Zab};
 use crate::defect::inject_bug;
+use crate::ensemble_origin::EnsembleOrigin;
 use crate::frame::{FORMAT_LEVEL, FrameBatch};
 use crate::ids::{Epoch, Epochs, Instant, ServerId, Zxid};
 use crate::tree::Admissions;
@@ -252,7 +253,9 @@ impl Shared {
 
     /// Begins a new ensemble with the data that this server has, and the voters of its configuration.
     fn leave_ensemble(&mut self) {
-        let ensemble = self.settings().new_ensemble_id;
+        // Otherwise the servers that join would not know of a takeover, and finalize it.
+        let (origin, random) = (EnsembleOrigin::Takeover, self.settings().new_ensemble_id);
+        let ensemble = if origin.is_of(self.storage.epochs().ensemble) { origin.id(random) } else { random };
         self.save_epochs(|epochs| {
             epochs.ensemble = ensemble;
             record_membership(epochs, false, VoterSets::default());
