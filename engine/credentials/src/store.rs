@@ -248,8 +248,8 @@ impl StoreReader<'_> {
 }
 
 /// Hint that lists the supported key types.
-pub(super) const SUPPORTED_KEYS_HINT: &str = "use an RSA (2048 to 8192 bits), ECDSA (P-256, P-384, P-521) or Ed25519 \
-     key in PKCS8, PKCS1 or SEC1 format; keys of type RSASSA-PSS are not supported";
+pub(super) const SUPPORTED_KEYS_HINT: &str = "use an RSA (2048 to 8192 bits), ECDSA (P-256, P-384, P-521), Ed25519 or \
+     ML-DSA key in PKCS8, PKCS1 or SEC1 format; keys of type RSASSA-PSS are not supported";
 
 /// Hint for a store that lacks its certificate or its key. The output must be a new file: the store is usually one of
 /// the inputs, and the shell would empty it before `cat` reads it.

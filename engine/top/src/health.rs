@@ -164,8 +164,7 @@ impl Health {
             text += "takeover: not finalized, so a rollback keeps every session; `ringkeeper members finalize` \
                      ends that, and makes session passwords random\n";
         } else if self.samples().any(|sample| sample.is_upgrade_pending) {
-            text += "upgrade: not finalized, so a downgrade is possible; `ringkeeper members finalize`, as the \
-                     super user, enables the new formats\n";
+            text += "upgrade: not finalized; the leader raises the format level once all members are connected\n";
         }
         text += &self.advice();
         escape_controls_in_lines(&text).into_owned()

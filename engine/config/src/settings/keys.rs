@@ -91,7 +91,7 @@ keys! {
     SSL_ENABLED_PROTOCOLS = Key::text("ssl.enabledProtocols", Group::Tls).or_derived("TLSv1.3,TLSv1.2").live()
         .help("Comma-separated list of enabled TLS versions: TLSv1.3, TLSv1.2 or both. Older versions are not supported.");
     SSL_CIPHER_SUITES = Key::text("ssl.ciphersuites", Group::Tls).or_derived("all supported suites").live()
-        .help("Comma-separated list of cipher suites, by their Java names, in order of preference. The server supports the TLS 1.3 suites and, for TLS 1.2, ECDHE with AES-GCM or ChaCha20. Other suites are ignored with a warning.");
+        .help("Comma-separated list of cipher suites, by their Java names. The client's order of preference applies. The server supports the TLS 1.3 suites and, for TLS 1.2, ECDHE with AES-GCM or ChaCha20. Other suites are ignored with a warning.");
     SSL_CRL = Key::bool("ssl.crl", Group::Tls, "false").live()
         .help("Rejects client certificates that a certificate revocation list (CRL) names. CRLs come from ssl.crl.location, or over HTTP from the certificates' distribution points, and are refreshed every hour. See docs/reference/certificates.md#renewal-and-revocation.");
     SSL_OCSP = Key::bool("ssl.ocsp", Group::Tls, "false").live()

@@ -105,8 +105,7 @@ enum Action {
     },
     /// Gradually move idle clients from servers with too many connections to other servers
     Balance,
-    /// Finalize an upgrade or a takeover: afterwards a downgrade is not possible, and sessions expire in a rollback to
-    /// ZooKeeper
+    /// Finalize a takeover, or switch to the newest data format: afterwards sessions expire in a rollback to ZooKeeper
     Finalize,
 }
 
