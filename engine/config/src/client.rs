@@ -73,7 +73,7 @@ impl ClientProperties {
         let name = self.get("zookeeper.sasl.clientconfig").unwrap_or("Client");
         let path = format!("{source}{}", printable_path(file));
         let section = JaasSection::from_file(file, name, &self.0)
-            .map_err(|JaasError { reason, .. }| format!("{path}: {reason}"))?;
+            .map_err(|JaasError { reason, hint, .. }| format!("{path}: {reason}; {hint}"))?;
         let mut section = section.ok_or_else(|| format!("{path} has no section {name}"))?;
         let warnings = section.warnings.drain(..).map(|warning| format!("{path} {warning}")).collect();
         let credentials = OwnCredentials::from_section(section, self.server_principal())

@@ -41,11 +41,11 @@ The file uses the Java properties format: `key=value`, `key: value` or `key valu
 line. Comments start with `#` or `!` and must be on their own line: a `#` after a value is part of the value, and causes
 a warning.
 
-The encoding is UTF-8, or UTF-16 with a byte order mark. A comment may hold any bytes. A key or value with other bytes,
-such as Latin-1, is rejected with its line: save the file as UTF-8, or write `ä` as `\\u00e4`. The same encodings apply
-to the text files below and to `loadgen`'s TOML files, except `krb5.conf`, which the Kerberos library reads. XML, YAML,
-TOML and PEM allow no NUL, even in a comment. When a server writes `dynamicConfigFile` to `zoo.cfg`, the lines that it
-does not replace keep their bytes.
+The encoding is UTF-8, or UTF-16 with a byte order mark. A comment may be in any encoding. A key or value in another
+one, such as Latin-1, is rejected with its line: save the file as UTF-8, or write `ä` as `\\u00e4`. No line may contain
+NUL, because a crash can leave zeros in place of settings. The same applies to the text files below and to `loadgen`'s
+TOML files, except `krb5.conf`, which the Kerberos library reads. When a server writes `dynamicConfigFile` to `zoo.cfg`,
+the lines that it does not replace keep their bytes.
 
 The file may have up to 4 MiB, and so may each other text file that a setting, flag or variable names: the dynamic
 configuration, `myid`, `java.env`, client properties, JAAS and password files, `krb5.conf`, and ClickHouse Keeper's

@@ -4,7 +4,7 @@
 //! unescaped `=`, `:` or white space. A line that ends with an odd number of backslashes continues on the next one,
 //! whose indentation is dropped. Keys and values are trimmed, as ZooKeeper does after reading them.
 
-use crate::user_file::{NotText, is_text};
+use crate::user_file::{NotText, check_no_nul, is_text};
 use std::ops::Range;
 
 /// One `key=value` of a file.
@@ -32,7 +32,11 @@ pub struct SyntaxError {
 impl SyntaxError {
     fn not_text(line: u32) -> SyntaxError {
         // ZooKeeper reads these files as Latin-1, so only an escape means the same to both.
-        SyntaxError { line, reason: NotText::REASON, hint: "save the file as UTF-8, or use escapes such as \\u00e4" }
+        SyntaxError {
+            line,
+            reason: NotText::REASON,
+            hint: "save the file as UTF-8, without NUL or U+FFFD, or write \\u00e4 for ä",
+        }
     }
 
     fn invalid_escape(line: u32) -> SyntaxError {
@@ -43,6 +47,7 @@ impl SyntaxError {
 
 /// Returns all entries of a file in their order, duplicates included.
 pub fn parse(text: &str) -> Result<Vec<Entry>, SyntaxError> {
+    check_no_nul(text).map_err(|NotText { line }| SyntaxError::not_text(line as u32))?;
     let mut entries = Vec::new();
     let mut lines = natural_lines(text);
     while let Some((number, first, mut range)) = lines.next() {

@@ -3,8 +3,8 @@
 //! Beyond a limit, the error has the kind [`io::ErrorKind::FileTooLarge`] and states the limit. The caller adds the
 //! path, because it knows whether that may be shown.
 //!
-//! [`decode`] turns the bytes into text, and never fails, because a comment may hold anything. Each parser rejects the
-//! keys and values that are not text.
+//! [`decode`] turns the bytes into text, and never fails, because a comment may be in any encoding. Each parser
+//! rejects the keys and values that are not text.
 
 use encoding_rs::{Encoding, UTF_8, UTF_16LE};
 use std::borrow::Cow;
@@ -53,7 +53,7 @@ pub fn check_text(decoded: &str, part: Range<usize>) -> Result<(), NotText> {
     found.map_or(Ok(()), |at| Err(NotText::at(decoded, part.start + at)))
 }
 
-/// Rejects NUL anywhere in a file, for the formats that do not allow it even in comments.
+/// Rejects NUL anywhere in a file. A crash can leave zeros, which would hide the lost lines in a comment.
 pub fn check_no_nul(decoded: &str) -> Result<(), NotText> {
     decoded.find('\0').map_or(Ok(()), |at| Err(NotText::at(decoded, at)))
 }
@@ -69,7 +69,7 @@ pub struct NotText {
 impl NotText {
     /// The reason, for messages that name the line themselves.
     pub const REASON: &str = "the line is not UTF-8 text";
-    pub const HINT: &str = "save the file as UTF-8";
+    pub const HINT: &str = "save the file as UTF-8, without NUL or U+FFFD";
 
     /// Returns the error for the line that has this byte of the text.
     pub fn at(decoded: &str, offset: usize) -> NotText {

@@ -55,7 +55,7 @@ impl Defect {
 
 impl From<NotText> for Defect {
     fn from(error: NotText) -> Defect {
-        Defect { cause: error.to_string(), hint: "save each of its parts as UTF-8" }
+        Defect { cause: error.to_string(), hint: "save each of its parts as UTF-8, without NUL" }
     }
 }
 
@@ -88,11 +88,12 @@ impl Pem {
                        (for a CRL: openssl crl)",
             });
         }
-        // Joining files with different encodings hides markers: UTF-16 after UTF-8 has NULs, and UTF-8 after UTF-16
-        // becomes one last line of other characters.
+        // Joining files with different encodings hides markers: UTF-16 after UTF-8 has NULs, and most parts
+        // after UTF-16 become one last line of other characters.
         user_file::check_no_nul(&text)?;
-        let is_utf16 = matches!(bytes, [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..]);
-        if is_utf16 && bytes.windows(BEGIN.len()).any(|part| part == BEGIN.as_bytes()) {
+        let without_zeros: Vec<u8> = bytes.iter().copied().filter(|byte| *byte != 0).collect();
+        let count_begins = |bytes: &[u8]| bytes.windows(BEGIN.len()).filter(|part| *part == BEGIN.as_bytes()).count();
+        if count_begins(&without_zeros) > count_begins(text.as_bytes()) {
             return Err(NotText::at(&text, text.len()).into());
         }
         pem.read_blocks(&text, &markers)?;
@@ -241,7 +242,7 @@ fn find_markers(text: &str) -> Vec<Marker> {
     // found too, or its block would pass for text between blocks.
     static MARKER: LazyLock<Regex> = LazyLock::new(|| {
         Regex::new(
-            r"[-–—\x{FFFD}]{1,5} ?(?i-u:(BEGIN)|END)(?:[ \t\r\n]([A-Za-z0-9#. \t\r\n]{1,40})[-–—\x{FFFD}]{1,5})?",
+            r"[-‐-―−\x{FFFD}]{1,5} ?(?i-u:(BEGIN)|END)(?:[ \t\r\n]([A-Za-z0-9#. \t\r\n]{1,40})[-‐-―−\x{FFFD}]{1,5})?",
         )
         .expect("the pattern is valid")
     });

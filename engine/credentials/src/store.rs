@@ -378,7 +378,7 @@ mod tests {
         }
         fs::write(&path, b"ch\xe4ngeit").unwrap();
         let error = Fixture::new(JKS, Password::File(path)).owner().unwrap_err();
-        assert!(error.ends_with("line 1 is not UTF-8 text; save the file as UTF-8"), "{error}");
+        assert!(error.ends_with("line 1 is not UTF-8 text; save the file as UTF-8, without NUL or U+FFFD"), "{error}");
     }
 
     /// A certificate, and its key, in PEM.

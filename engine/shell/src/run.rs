@@ -73,7 +73,7 @@ fn run_script(shell: &mut Shell, script: impl Iterator<Item = io::Result<String>
     for (index, line) in script.enumerate() {
         // Invalid bytes were decoded as U+FFFD, and UTF-16 without a byte order mark has NUL.
         let line = line.and_then(|line| match line.contains(['\u{fffd}', '\0']) && !is_blank_or_comment(&line) {
-            true => Err(io::Error::other(format!("line {} is not UTF-8 text", index + 1))),
+            true => Err(io::Error::other(format!("line {} is not UTF-8 text, or contains NUL or U+FFFD", index + 1))),
             false => Ok(line),
         });
         let line = match line {

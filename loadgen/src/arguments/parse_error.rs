@@ -70,7 +70,10 @@ mod tests {
         assert!(parse(b"# Pr\xfcfstand\na = [ # \xfc\n'#'] # \xfc").is_ok());
         let rejected: [&[u8]; 4] = [b"#\na = '#\xfc'", b"[[a]]\nb = [{ c = \"\xfc\" }]", b"#\n'\xfc' = 1", b"#\na\0"];
         for bytes in rejected {
-            assert_eq!(parse(bytes).unwrap_err(), "line 2 is not UTF-8 text; save the file as UTF-8");
+            assert_eq!(
+                parse(bytes).unwrap_err(),
+                "line 2 is not UTF-8 text; save the file as UTF-8, without NUL or U+FFFD"
+            );
         }
     }
 }

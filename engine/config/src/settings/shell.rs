@@ -214,7 +214,7 @@ impl Reader<'_> {
         let mut guards_next = false;
         while let Some(&c) = self.chars.peek() {
             match c {
-                '#' if token.is_none() => while self.chars.next_if(|c| *c != '\n').is_some() {},
+                '#' if token.is_none() => while self.chars.next_if(|c| !matches!(c, '\n' | '\0')).is_some() {},
                 '\n' | ';' | '&' | '|' | '(' | ')' => {
                     self.next_char();
                     guards_next = matches!(c, '&' | '|') && self.chars.next_if_eq(&c).is_some();

@@ -113,10 +113,7 @@ fn invalid_values_are_rejected_with_location_reason_and_hint() {
     );
     assert_eq!(
         refused("dataDir=\\u00"),
-        [
-            "zoo.cfg:1: `\\u` must be followed by four hexadecimal digits; write a backslash as \\\\",
-            "dataDir is not set; pass --data-dir DIR, or set dataDir=DIR in the configuration file",
-        ]
+        ["zoo.cfg:1: `\\u` must be followed by four hexadecimal digits; write a backslash as \\\\",]
     );
 }
 

@@ -93,14 +93,21 @@ fn two_entries_with_the_same_server_id_are_rejected() {
 fn only_a_comment_may_have_bytes_that_are_not_text() {
     let read =
         |bytes: &[u8]| Config::load(&Inputs { file: Some(("zoo.cfg".into(), bytes.to_vec())), ..Inputs::default() }, 1);
-    let rejected: [&[u8]; 3] = [b"#\nd\0a\0t\0a\0", b"#\ndataDir=/d\xe4t\n", b"#\nssl.keyStore.password=a\\\n gr\xfcn"];
+    let rejected: [&[u8]; 4] = [
+        b"dataDir=/d\n# zeroed \0\0",
+        b"#\nd\0a\0t\0a\0",
+        b"#\ndataDir=/d\xe4t\n",
+        b"#\nssl.keyStore.password=a\\\n gr\xfcn",
+    ];
     for bytes in rejected {
         assert_eq!(
-            read(bytes).unwrap_err().errors[0].to_string(),
-            "zoo.cfg:2: the line is not UTF-8 text; save the file as UTF-8, or use escapes such as \\u00e4"
+            told(&read(bytes).unwrap_err().errors),
+            [
+                "zoo.cfg:2: the line is not UTF-8 text; save the file as UTF-8, without NUL or U+FFFD, or write \\u00e4 for ä"
+            ]
         );
     }
-    let (config, _) = read(b"# Pr\xfcfstand \0\ndataDir=/d\xc3\xa4t\n").unwrap();
+    let (config, _) = read(b"# Pr\xfcfstand\ndataDir=/d\xc3\xa4t\n").unwrap();
     assert_eq!(config.data.dir, PathBuf::from("/dät"), "a comment changes no value");
     let (_, problems) = read(b"\xef\xbb\xbf# Pr\xfcfstand\r\ndataDir=/d\r\n").unwrap();
     assert_eq!(problems, Problems::default(), "a comment may be in any encoding");
@@ -118,8 +125,10 @@ fn scripts_and_myid_must_be_text_outside_of_comments() {
         let problems = Config::load(&Inputs { file, ..Inputs::default() }, 1).err().unwrap_or_default();
         told(&problems.errors).concat().replace(&format!("{}/", dir.path().display()), "")
     };
-    let message = |place: &str| format!("{place}: the line is not UTF-8 text; save the file as UTF-8");
-    assert_eq!(errors("java.env", b"# Pr\xfcfstand\nJVMFLAGS=-Dzookeeper.snapCount=7 # \0\n"), "");
+    let message =
+        |place: &str| format!("{place}: the line is not UTF-8 text; save the file as UTF-8, without NUL or U+FFFD");
+    assert_eq!(errors("java.env", b"# Pr\xfcfstand\nJVMFLAGS=-Dzookeeper.snapCount=7 # \xff\n"), "");
+    assert_eq!(errors("java.env", b"#\n# zeroed \0\0"), message("java.env:2"));
     assert_eq!(errors("java.env", b"#\nJVMFLAGS=-Dpassword=gr\xfcn\n"), message("java.env:2"));
     assert_eq!(errors("java.env", b"A\0=\0B\0"), message("java.env:1"));
     assert_eq!(errors("myid", b"\xff\xfe1\0\r\0\n\0"), "");

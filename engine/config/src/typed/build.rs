@@ -77,8 +77,11 @@ fn build_whitelist(settings: &Settings) -> Whitelist {
 fn build_data(settings: &mut Settings, problems: &mut Problems) -> Option<Data> {
     let Some(dir) = settings.text(&keys::DATA_DIR).map(PathBuf::from) else {
         let name = keys::DATA_DIR.name;
-        // An invalid value has been reported already.
-        if !problems.errors.iter().any(|problem| problem.setting_name.as_deref() == Some(name)) {
+        // An invalid value, or a file whose lines could not be parsed, has been reported already.
+        let is_unparsed =
+            |problem: &Problem| problem.subject.is_empty() && matches!(problem.source, Source::File { .. });
+        if !problems.errors.iter().any(|problem| problem.setting_name.as_deref() == Some(name) || is_unparsed(problem))
+        {
             let hint = "pass --data-dir DIR, or set dataDir=DIR in the configuration file";
             problems.reject(Problem::at(Source::Default, name, "is not set", hint));
         }

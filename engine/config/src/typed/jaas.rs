@@ -7,7 +7,7 @@
 //! };
 //! ```
 
-use crate::user_file::{NotText, check_text};
+use crate::user_file::{NotText, check_no_nul, check_text};
 use std::iter::Peekable;
 use std::str::CharIndices;
 use thiserror::Error;
@@ -62,8 +62,15 @@ pub(crate) struct SyntaxError {
     pub(crate) hint: &'static str,
 }
 
+impl From<NotText> for SyntaxError {
+    fn from(NotText { line }: NotText) -> SyntaxError {
+        SyntaxError { line, reason: NotText::REASON.to_owned(), hint: NotText::HINT }
+    }
+}
+
 /// Parses all sections of a file.
 pub fn parse(text: &str) -> Result<Vec<Section>, SyntaxError> {
+    check_no_nul(text)?;
     let mut tokens = Tokens { text, chars: text.char_indices().peekable() };
     let mut sections = Vec::new();
     while let Some(token) = tokens.next()? {
@@ -111,11 +118,7 @@ impl Tokens<'_> {
     /// Checks the word that was just read. Java would replace its invalid bytes, and so change a password.
     fn check_word(&mut self, start: usize) -> Result<(), SyntaxError> {
         let end = self.position();
-        check_text(self.text, start..end).map_err(|NotText { line }| SyntaxError {
-            line,
-            reason: NotText::REASON.to_owned(),
-            hint: NotText::HINT,
-        })
+        Ok(check_text(self.text, start..end)?)
     }
 
     fn next(&mut self) -> Result<Option<Token>, SyntaxError> {

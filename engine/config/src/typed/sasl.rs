@@ -95,8 +95,15 @@ mod tests {
         );
         let latin1: Vec<u8> = text.chars().map(|c| u8::try_from(c).unwrap()).collect();
         let failure = load_with_jaas(&latin1, "").0.access.sasl_failure.unwrap().to_string();
-        assert!(failure.ends_with("line 3: the line is not UTF-8 text; save the file as UTF-8"), "{failure}");
-        let commented = [&b"// Pr\xfcfstand\n/* \0\xff */"[..], text.as_bytes()].concat();
+        assert!(
+            failure.ends_with("line 3: the line is not UTF-8 text; save the file as UTF-8, without NUL or U+FFFD"),
+            "{failure}"
+        );
+        let zeroed = [text.as_bytes(), b"// \0\0"].concat();
+        assert!(
+            load_with_jaas(&zeroed, "").0.access.sasl_failure.unwrap().to_string().contains("line 4: the line is not")
+        );
+        let commented = [&b"// Pr\xfcfstand\n/* \xff */"[..], text.as_bytes()].concat();
         let utf16: Vec<u8> = "\u{feff}".encode_utf16().chain(text.encode_utf16()).flat_map(u16::to_le_bytes).collect();
         for bytes in [text.as_bytes(), &commented, &utf16] {
             let (config, warnings) = load_with_jaas(bytes, "superUser=boss\nsuperUser.2=other");

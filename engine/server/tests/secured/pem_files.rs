@@ -64,11 +64,13 @@ fn each_part_of_a_file_is_read_or_reported() {
         let output = check(flags, &content, 0, "zookeeper");
         assert!(!output.contains("warning"), "{output}");
     }
-    let reported: [(&str, Vec<u8>, i32, &str); 17] = [
+    let reported: [(&str, Vec<u8>, i32, &str); 19] = [
         (as_ca, format!("{other}{}", &ca[1..]).into(), 2, "has a malformed marker"),
         (as_ca, format!("{}{ca}", other.replace("-----", "—–")).into(), 2, "line 1) has a malformed marker"),
         (as_ca, [other.as_bytes(), &utf16].concat(), 2, "is not UTF-8 text"),
         (as_ca, [utf16.as_slice(), other.as_bytes()].concat(), 2, "is not UTF-8 text"),
+        (as_ca, [utf16.as_slice(), b"\n", &utf16].concat(), 2, "is not UTF-8 text"),
+        (as_ca, format!("{}{ca}", other.replace('-', "\u{2010}")).into(), 2, "line 1) has a malformed marker"),
         (as_ca, utf16[2..].to_vec(), 2, "UTF-16 without a byte order mark"),
         (as_ca, format!("{ca}{}", &other[40..]).into(), 2, "has no BEGIN marker"),
         (as_ca, format!("{ca}\u{feff}{}", &other[..99]).into(), 2, "has no END marker"),

@@ -155,7 +155,7 @@ pub fn all() -> Vec<Case> {
         case("a directory instead of a file", File, |fixture| fixture.command(&["serve", "."]),
             ".: the configuration file cannot be read: Is a directory*; pass the path of the file, not of its directory"),
         case("a file that is no text", Configuration, |fixture| { fixture.configure_bytes(b"d\0a\0"); let mut command = fixture.command(&["serve", "zoo.cfg", "--data-dir"]); command.arg(fixture.data()); command },
-            "zoo.cfg:1: the line is not UTF-8 text; save the file as UTF-8, or use escapes such as \\u00e4"),
+            "zoo.cfg:1: the line is not UTF-8 text; save the file as UTF-8, without NUL or U+FFFD, or write \\u00e4 for ä"),
         case("an unparsable line", Configuration, |fixture| { fixture.configure_bytes(b"tickTime=5\nx=\\u12"); fixture.command(&["serve", "zoo.cfg", "--data-dir", "data"]) },
             "zoo.cfg:2: `\\u` must be followed by four hexadecimal digits; write a backslash as \\\\"),
         case("no data directory", Configuration, |fixture| fixture.serve("tickTime=5"),

@@ -155,7 +155,7 @@ fn a_name_or_value_that_is_not_text_is_rejected_with_its_line() {
     for (name, bytes) in files {
         let machine = Fake { files: [(name.into(), bytes.to_vec())].into(), ..Fake::default() };
         let error = machine.translate(&[name], &[]).unwrap_err().to_string();
-        assert!(error.ends_with("line 2 is not UTF-8 text; save the file as UTF-8"), "{error}");
+        assert!(error.ends_with("line 2 is not UTF-8 text; save the file as UTF-8, without NUL or U+FFFD"), "{error}");
     }
 }
 
