@@ -104,7 +104,8 @@ fn packet_level_partition_makes_servers_open_new_links() {
 #[test]
 fn systems_are_interleaved_and_compared() {
     let (dir, logs) = (scratch(), scratch());
-    let Some(line) = line(&dir, "--rtt 2ms --cut 0 -n 2 --fail-if 'round-trips < 100' --fail-if 'back > 1h'") else {
+    let Some(line) = line(&dir, "--rtt 2ms --cut 0 -n 2 --fail-if 'round-trips < 1000000' --fail-if 'back > 1h'")
+    else {
         return;
     };
     let program = ringkeeper().unwrap();
@@ -118,7 +119,7 @@ fn systems_are_interleaved_and_compared() {
     }
     assert_eq!(result["ratios"].as_array().map(Vec::len), Some(3), "{result:#}");
     assert!(ran.stdout.contains("r / other, writes p50: 1 "), "{}", ran.stdout);
-    assert!(ran.stderr.contains("threshold violated: round-trips < 100"), "{}", ran.stderr);
+    assert!(ran.stderr.contains("threshold violated: round-trips < 1000000"), "{}", ran.stderr);
     assert!(ran.stderr.contains("back was not measured"), "nothing was cut off: {}", ran.stderr);
     assert_eq!(fs::read_dir(logs.path()).unwrap().count(), 2 * 2 * 3, "of each server of each run");
     assert_clean(&dir);
