@@ -465,7 +465,7 @@ fn replicated_members_with_groups_of_a_former_release_open() {
     ensemble[0].restart();
     ensemble[1..].iter_mut().for_each(Server::restart);
     ensemble.wait_until_equal();
-    assert_eq!(ensemble[0].query("hash").trim_end(), stored.hash);
+    assert_eq!(digest(&ensemble[0].query("hash")), digest(&stored.hash));
     ensemble.addrs().into_iter().for_each(|addr| stored.check(addr));
     let (members, _) = operator(&ensemble[2]).get("/zookeeper/config", false).unwrap();
     assert!(String::from_utf8(members.unwrap()).unwrap().contains(WEIGHTS));
@@ -482,7 +482,7 @@ fn data_of_a_former_release_that_has_continued_alone_opens() {
     pair[1].launch();
     pair.wait_until_serving();
     pair.wait_until_equal();
-    assert_eq!(pair[1].query("hash").trim_end(), stored.hash);
+    assert_eq!(digest(&pair[1].query("hash")), digest(&stored.hash));
     pair.addrs().into_iter().for_each(|addr| stored.check(addr));
 }
 
