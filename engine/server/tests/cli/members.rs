@@ -2,7 +2,7 @@
 
 use crate::support::client::{Client, Fault};
 use crate::support::ensemble::{Ensemble, Plan};
-use crate::support::program::{assert_fails, json_object, ringkeeper};
+use crate::support::program::{assert_fails, json_object, ringkeeper, transfer_leadership};
 use crate::support::server::{SUPER, Server};
 use crate::support::{SetOnDrop, wait_for, wait_until};
 use serde_json::{Value, json};
@@ -123,7 +123,7 @@ fn leadership_transfer_to_an_unfit_server_is_rejected_with_the_reason() {
 
     // With one server away the two others still can, and a server that leads already is no error.
     for undo in [json!([["lead", id(leader)]]), json!(null)] {
-        let done = json_object(&[&"members", &"-s", &servers, &"lead", &id(next)]);
+        let done = transfer_leadership(&servers, &id(next));
         assert_eq!(done["undo"], undo, "{done}");
         assert_eq!(ensemble.leader(), next);
     }
@@ -146,7 +146,7 @@ fn leadership_transfer_works_with_leader_serves_no() {
     let to = (from + 1) % 3;
     // The command may be connected to the next leader, which closes that connection.
     let servers = [to, from, 3 - from - to].map(|at| ensemble[at].addr().to_string()).join(",");
-    let done = json_object(&[&"members", &"-s", &servers, &"lead", &(to + 1).to_string()]);
+    let done = transfer_leadership(&servers, &(to + 1).to_string());
     assert_eq!(done["undo"], json!([["lead", (from + 1).to_string()]]), "{done}");
     assert_eq!(leader(), to);
 }
@@ -157,7 +157,7 @@ fn leadership_transfer_works_in_an_idle_ensemble_with_local_sessions() {
     let mut ensemble = Ensemble::prepare(&Plan { client_ports: true, settings: &settings, ..Plan::default() });
     ensemble.launch_all();
     for to in [0, 1, 2] {
-        json_object(&[&"members", &"-s", &ensemble.hosts(), &"lead", &(to + 1).to_string()]);
+        transfer_leadership(&ensemble.hosts(), &(to + 1).to_string());
         assert_eq!(ensemble.leader(), to);
     }
 }

@@ -7,7 +7,7 @@ use crate::support::client::{Client, Fault, Reconfig};
 use crate::support::ensemble::{Ensemble, HOLD, Plan};
 use crate::support::four_letter::mode;
 use crate::support::load::{self, Load};
-use crate::support::program::json_object;
+use crate::support::program::transfer_leadership;
 use crate::support::server::{SUPER, Settings};
 use crate::support::wire::ConnectRequest;
 use crate::support::writers::Writers;
@@ -172,7 +172,7 @@ fn repeated_leadership_transfers_cause_no_client_errors() {
             writers.take_longest_pause();
             // Each server takes the request, whether it leads, is to lead, or neither.
             let through = ensemble[n % ensemble.len()].addr().to_string();
-            let done = json_object(&[&"members", &"-s", &through, &"lead", &(to + 1).to_string()]);
+            let done = transfer_leadership(&through, &(to + 1).to_string());
             assert_eq!(done["undo"], json!([["lead", (from + 1).to_string()]]), "{done}");
             assert_eq!(ensemble.leader(), to);
             load.progress(100);

@@ -3,7 +3,7 @@
 use super::upgrade::old_program;
 use crate::support::client::{Client, Fault, Reconfig};
 use crate::support::ensemble::{Ensemble, Plan};
-use crate::support::program::{json_object, ringkeeper, stdout_of};
+use crate::support::program::{json_object, ringkeeper, stdout_of, transfer_leadership};
 use crate::support::server::{SUPER, Server, Settings, ringkeeper_binary};
 use crate::support::{wait_for, wait_until};
 use std::fs;
@@ -83,7 +83,7 @@ fn a_server_that_only_a_new_member_lists_gets_nothing() {
     ensemble[unnamed].launch();
     ensemble[new].wait_for("link is up");
     json_object(&[&"members", &"-s", &hosts, &"add", &ensemble.line(new)]);
-    json_object(&[&"members", &"-s", &hosts, &"lead", &(new + 1).to_string()]);
+    transfer_leadership(&hosts, &(new + 1).to_string());
     Client::connect(ensemble[new].addr()).create("/secret", b"", 0).unwrap();
     assert_waits(&ensemble[unnamed]);
 }
@@ -127,12 +127,12 @@ fn a_new_member_of_a_mixed_ensemble_follows_a_leader_whose_addition_it_has_misse
     ensemble[1].program = old;
     ensemble.launch_all();
     let hosts = ensemble[3].addr().to_string();
-    json_object(&[&"members", &"-s", &hosts, &"lead", &"4"]);
+    transfer_leadership(&hosts, "4");
     ensemble[0].wait_for("link is up server=2");
     ensemble[0].signal(libc::SIGSTOP);
     let new = ensemble.launch_another(&plan);
     json_object(&[&"members", &"-s", &hosts, &"add", &ensemble.line(new)]);
-    json_object(&[&"members", &"-s", &hosts, &"lead", &(new + 1).to_string()]);
+    transfer_leadership(&hosts, &(new + 1).to_string());
     ensemble[0].signal(libc::SIGCONT);
     ensemble[0].wait_for("following leader=5");
 }

@@ -9,7 +9,7 @@ use crate::support::ensemble::{Ensemble, HOLD, Plan};
 use crate::support::load::{Load, check};
 use crate::support::network::Network;
 use crate::support::pki::TlsFiles;
-use crate::support::program::{assert_fails, json_object, json_objects, ringkeeper, stdout_of};
+use crate::support::program::{assert_fails, json_object, json_objects, ringkeeper, stdout_of, transfer_leadership};
 use crate::support::server::{ADMIN, SUPER, Server, Settings, Target, ringkeeper_binary};
 use crate::support::wire::ConnectRequest;
 use crate::support::workload::{self, NodeView, contents};
@@ -185,7 +185,7 @@ fn finalize_sets_only_a_level_that_the_tool_and_all_members_know() {
     let levels = || logged("finalize").iter().map(|txn| txn["level"].as_u64().unwrap()).collect::<Vec<_>>();
     let mut expected = vec![format_level(&old)];
     wait_until("the new ensemble takes the common level", || levels() == expected);
-    json_object(&[&"members", &"-s", &hosts, &"lead", &"3"]);
+    transfer_leadership(&hosts, "3");
     let output = ringkeeper(&[&"members", &"-s", &hosts, &"--auth", &"digest:super:admin", &"finalize"]);
     assert_eq!(output.status == Some(0), !has_newer_formats_than(&old), "{output:?}");
 
@@ -286,7 +286,7 @@ fn the_leadership_moves_while_an_ensemble_is_upgraded() {
     let new = 1 - ensemble.leader();
     for (through, to) in [(OLD, new), (new, OLD), (new, new)] {
         let through = ensemble[through].addr().to_string();
-        json_object(&[&"members", &"-s", &through, &"lead", &(to + 1).to_string()]);
+        transfer_leadership(&through, &(to + 1).to_string());
         assert_eq!(ensemble.leader(), to);
         clients.progress(300);
     }

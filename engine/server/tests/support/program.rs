@@ -1,6 +1,7 @@
 //! Runs programs that end by themselves, mostly our own.
 
 use super::server::{kill_with_parent, ringkeeper_binary};
+use ringkeeper_test_harness::wait_for;
 use serde_json::Value;
 use std::ffi::OsStr;
 use std::io::Write;
@@ -88,6 +89,18 @@ pub fn json_objects(args: Args<'_>) -> Vec<Value> {
 /// Returns the only JSON object that a command of ours prints.
 pub fn json_object(args: Args<'_>) -> Value {
     json_objects(args).remove(0)
+}
+
+/// Runs `members lead`, and returns its result. On a busy machine, the target can be too slow to lead for a moment.
+pub fn transfer_leadership(servers: &str, id: &str) -> Value {
+    wait_for("the target can lead", || {
+        let output = run(&mut super_user_command(&[&"members", &"-s", &servers, &"lead", &id, &"--json"]));
+        if output.err.contains("cannot become the leader now") {
+            return None;
+        }
+        assert_eq!(output.status, Some(0), "{output:?}");
+        Some(serde_json::from_str(&output.out).unwrap())
+    })
 }
 
 /// Runs a command of ours that must fail with this reason. Returns its standard error.
