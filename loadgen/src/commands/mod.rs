@@ -41,21 +41,22 @@ macro_rules! commands {
     };
 }
 
-// The help lists the commands in this order. `SelfTest` becomes `loadgen self-test`.
+// The help lists the commands in this order: first the four that most users need. `SelfTest` becomes
+// `loadgen self-test`.
 commands! {
     Check(check::args::CheckArgs),
     Run(run::args::RunArgs),
-    Fill(fill::FillArgs),
     Failover(failover::args::FailoverArgs),
-    Distance(distance::args::DistanceArgs),
-    Probe(probe::ProbeArgs),
     Compare(compare::args::CompareArgs),
-    SelfTest(self_test::SelfTestArgs),
     Report(report::ReportArgs),
+    Fill(fill::FillArgs),
     Verify(verify::args::VerifyArgs),
+    Probe(probe::ProbeArgs),
     Watch(watch::WatchArgs),
     Sessions(sessions::SessionsArgs),
     Neighbours(neighbours::args::NeighboursArgs),
+    Distance(distance::args::DistanceArgs),
+    SelfTest(self_test::SelfTestArgs),
     Worker(run::worker::WorkerArgs),
 }
 
