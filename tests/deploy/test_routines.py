@@ -149,7 +149,6 @@ def test_all_routines(cluster: dict[str, Host], is_secured: bool, package: Path,
 
     operator.roll_out(old_package)
     operator.roll_out(package)
-    operator.step(*blocks("operations", "Finalize"))
 
     operator.scrape()
     operator.step(*blocks(DEPLOY, "8. Turn on backups"))
