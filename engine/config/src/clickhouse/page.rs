@@ -7,9 +7,8 @@ use std::fmt::Write as _;
 const TRANSLATED: &str = "
 ## Settings of ClickHouse Keeper
 
-`ringkeeper config --from-keeper` translates these settings. Each is below `keeper_server` or below the root element,
-wherever Keeper reads it. The result always has `keeper.compatibility=true`, and `maxClientCnxns=0` because Keeper has
-no limit per client address.
+`ringkeeper config --from-keeper` translates these settings. They are below `keeper_server` or the root element. The
+result always has `keeper.compatibility=true`, and `maxClientCnxns=0` because Keeper has no limit per client address.
 
 | In `keeper_config.xml` | Ringkeeper setting | Notes |
 |---|---|---|

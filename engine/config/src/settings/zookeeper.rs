@@ -23,28 +23,27 @@ pub(crate) fn reverse_dns(settings: &Settings) -> Option<&'static Key> {
 
 // Explanations that several rows share.
 
-const JAVA_THREADS: &str = "it tunes threads and queues of the Java server, which Ringkeeper does not have";
-const JAVA_BATCH: &str =
-    "the transaction log batches writes automatically; see log.batch.max.bytes and log.batch.max.delay.us";
+const JAVA_THREADS: &str = "it tunes threads and queues of the Java server";
+const JAVA_BATCH: &str = "batching is automatic; see log.batch.max.bytes and log.batch.max.delay.us";
 const JVM: &str = "there is no JVM to monitor";
-const FILE_FORMAT: &str = "it applies to ZooKeeper's file format; Ringkeeper has its own";
-const RESPONSE_CACHE: &str = "Ringkeeper does not use ZooKeeper's response cache";
-const WATCH_MANAGER: &str = "Ringkeeper has a single watch manager, without lazy cleanup";
+const FILE_FORMAT: &str = "it applies to ZooKeeper's file format";
+const RESPONSE_CACHE: &str = "there is no such cache";
+const WATCH_MANAGER: &str = "there is one watch manager, without lazy cleanup";
 pub(crate) const HEARTBEATS: &str = "failed or slow peers are detected by heartbeats; see ensemble.heartbeat.ms, \
     ensemble.silence.min.ms and ensemble.silence.max.ms";
 const ONE_PORT: &str = "elections use the existing connections on the quorum port";
 const CATCHING_UP: &str = "a lagging server catches up from the transaction log, unless the log is incomplete or a \
                            snapshot is cheaper; see ensemble.history.bytes";
-const OBSERVERS: &str = "observers always write a transaction log and snapshots, which is ZooKeeper's default";
+const OBSERVERS: &str = "observers always write a transaction log and snapshots";
 const JAVA_TLS: &str = "it selects Java's TLS provider";
 /// The families with this reason make an unknown name a warning even on the command line, as scripts expect.
 const UNKNOWN_TLS: &str = "it is not a known setting";
-const KERBEROS: &str = "Kerberos tickets are verified with the key in the keytab, which needs no renewal";
+const KERBEROS: &str = "tickets are verified with the keytab, which needs no renewal";
 const ADMIN: &str = "the admin server always uses HTTP/1.1, and takes the client address from the connection";
 const THROTTLE: &str = "the server applies backpressure by not reading excess requests, so none becomes stale in a \
                         queue; see globalOutstandingLimit";
 const CLIENTS: &str = "it is a client-side setting";
-const LOGGING: &str = "it configures logging in the Java server; see logging.level";
+const LOGGING: &str = "it configures Java's logging; see logging.level";
 const OBSOLETE: &str = "ZooKeeper 3.4 and later do not read it either";
 const TOKENS: &str = "connections are throttled only by a token bucket; see connection_throttle_tokens";
 
@@ -70,8 +69,7 @@ pub static KEYS: &[Key] = &[
     Key::bool("syncEnabled", Group::Ensemble, "true").no_effect(OBSERVERS),
     Key::bool("observer.syncEnabled", Group::Ensemble, "true").no_effect(OBSERVERS),
     ensemble("electionAlg").or("3").no_effect("there is only one election algorithm"),
-    ensemble("connectToLearnerMasterLimit")
-        .no_effect("servers stay connected to each other regardless of which one is the leader"),
+    ensemble("connectToLearnerMasterLimit").no_effect("servers stay connected, whichever is the leader"),
     ensemble("multiAddress.")
         .prefix()
         .no_effect("multiple addresses in a server.N entry (separated by |) are always enabled"),
@@ -141,7 +139,7 @@ pub static KEYS: &[Key] = &[
     text("maxWriteQueuePollTime").no_effect(JAVA_BATCH),
     text("snapshot.compression.method").no_effect("snapshots are always compressed with zstd; see snapshot.zstd.level"),
     text("snapshot.trust.empty").no_effect(FILE_FORMAT),
-    text("digest.enabled").no_effect("the digest of the znode tree is always maintained"),
+    text("digest.enabled").no_effect("the tree's digest is always maintained"),
     text("closeSessionTxn.enabled").no_effect(FILE_FORMAT),
     text("serializeLastProcessedZxid.enabled").no_effect(FILE_FORMAT),
     off_by_default("emulate353TTLNodes")
@@ -151,7 +149,7 @@ pub static KEYS: &[Key] = &[
     // Limits and throttles
     text("multiRead.maxOps").no_effect("only jute.maxbuffer limits the number of operations in a multiRead"),
     text("multiRead.maxResponseBytes").no_effect("all responses have the same limit; see connection.unsent.bytes"),
-    text("jute.maxbuffer.extrasize").no_effect("it is extra buffer space for reading ZooKeeper's own files"),
+    text("jute.maxbuffer.extrasize").no_effect("it is for reading ZooKeeper's own files"),
     text("request_throttle_").prefix().no_effect(THROTTLE),
     text("request_stale_").prefix().no_effect(THROTTLE),
     text("request_throttler.").prefix().no_effect(THROTTLE),
@@ -171,7 +169,7 @@ pub static KEYS: &[Key] = &[
     text("serverCnxnFactory").no_effect("it names a Java class"),
     text("intBufferStartingSizeBytes").no_effect(JAVA_THREADS),
     text("jvm.pause.").prefix().no_effect(JVM),
-    text("pathStats.").prefix().no_effect("Ringkeeper does not implement ZooKeeper's per-path statistics"),
+    text("pathStats.").prefix().no_effect("ZooKeeper's per-path statistics are not implemented"),
     text("messageTracker.").prefix().no_effect("Ringkeeper keeps no buffer of past quorum messages"),
     text("globalSessionMetrics").no_effect("all sessions are counted"),
     // Settings of clients and of log files that appear in server configurations
@@ -205,7 +203,7 @@ pub static KEYS: &[Key] = &[
     text("metricsProvider.workerShutdownTimeoutMs").no_effect(JAVA_THREADS),
     text("metricsProvider.httpVersion").no_effect("metrics are always served over HTTP/1.1"),
     text("metricsProvider.prometheusMetricsSummaryRotateIntervalSeconds")
-        .no_effect("the time window of the quantiles in summaries cannot be configured"),
+        .no_effect("the time window of quantiles is fixed"),
     text("metricsProvider.ssl.").prefix().no_effect(UNKNOWN_TLS),
     text("metricsProvider.").prefix().no_effect("ZooKeeper's Prometheus provider does not read it either"),
 ];

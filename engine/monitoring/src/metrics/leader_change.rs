@@ -19,14 +19,14 @@ pub(super) fn families(change: Option<LeaderChangeTimes>) -> [Family; 2] {
     [
         Family {
             name: "ringkeeper_leader_change_noticed_timestamp_seconds",
-            help: "Time at which this server last detected that it had no leader, in seconds since the Unix epoch.",
+            help: "Unix time at which this server last detected that it had no leader.",
             series: Series::Gauge(noticed.into_iter().collect()),
         },
         Family::gauges(
             "ringkeeper_leader_change_seconds",
-            "Duration of each phase of the last leader change. elect: until this server learned which leader a quorum \
-             had elected; synchronise: until a quorum had the leader's history (on the leader), or this server had \
-             caught up with the leader; first_commit: until a transaction of the new epoch was committed.",
+            "Phases of the last leader change. elect: until this server learned which leader a quorum had elected; \
+             synchronise: until a quorum had the leader's history (on the leader), or this server had caught up with \
+             the leader; first_commit: until a transaction of the new epoch was committed.",
             "phase",
             phases.map(|(phase, took)| (phase, took.as_secs_f64())),
         ),

@@ -24,11 +24,7 @@ pub fn families(descriptors: &Descriptors) -> Vec<Family> {
         Family::counter_seconds("process_cpu_seconds_total", "Total user and system CPU time.", process.cpu_seconds),
         Family::gauge("process_resident_memory_bytes", "Resident memory size.", process.resident_bytes),
         Family::gauge("process_virtual_memory_bytes", "Virtual memory size.", process.virtual_bytes),
-        Family::gauge(
-            "process_start_time_seconds",
-            "Start time of the process, in seconds since the Unix epoch.",
-            process.start_seconds,
-        ),
+        Family::gauge("process_start_time_seconds", "Unix time at which the process started.", process.start_seconds),
         Family::gauge("process_threads", "Number of threads in the process.", process.threads),
         Family::gauge("process_open_fds", "Open file descriptors.", descriptors.open as f64),
         Family::gauge("process_max_fds", "Maximum number of open file descriptors.", descriptors.max as f64),

@@ -13,8 +13,8 @@ pub(super) fn families(running: &[Progress]) -> [Family; 2] {
     [
         Family::gauges(
             "ringkeeper_snapshot_progress_ratio",
-            "Part of a snapshot that has been sent to a learner, received from the leader, or loaded after that. 0 \
-             outside that stage.",
+            "Part of a snapshot sent to a learner, received from the leader, or loaded after that. 0 outside that \
+             stage.",
             "stage",
             values(ratio_or_zero),
         ),

@@ -50,7 +50,7 @@ fn state(server: &ServerStatus) -> Vec<Family> {
         ),
         Family::gauge(
             "ringkeeper_serving",
-            "1 if the server is serving requests: it is the leader, or has caught up with one.",
+            "1 if the server is serving, as the leader or after catching up with one.",
             server.serving,
         ),
         Family::gauges(
@@ -62,12 +62,12 @@ fn state(server: &ServerStatus) -> Vec<Family> {
         Family::gauge("ringkeeper_epoch", "The established epoch, or the last one known.", server.consensus.epoch.0),
         Family::gauge(
             "ringkeeper_zxid_in_epoch",
-            "Counter part of the last applied zxid: the transaction's number within its epoch.",
+            "Number of the last applied transaction within its epoch.",
             server.tree.zxid.counter(),
         ),
         Family::gauge(
             "ringkeeper_log_room",
-            "1 if there is disk space for the transaction log; 0 while the disk is full and writes are rejected.",
+            "1 if the transaction log has disk space; 0 while the disk is full and writes are rejected.",
             server.storage.log_room,
         ),
         Family::gauges(
@@ -89,9 +89,8 @@ fn state(server: &ServerStatus) -> Vec<Family> {
         ),
         Family::gauge(
             "ringkeeper_highest_sequence_number",
-            "Highest number of children ever created below one existing znode; 0 while all are below 2^24. At \
-             2147483647, sequential creates below it are rejected. The server log names the \
-             znode from half of that on.",
+            "Most children ever created below one existing znode; 0 while all are below 2^24. At 2147483647, \
+             sequential creates below it are rejected. The server log names the znode from half of that on.",
             server.tree.highest_sequences.first().map_or(0, |(_, count)| *count),
         ),
     ]
@@ -100,15 +99,15 @@ fn state(server: &ServerStatus) -> Vec<Family> {
 fn tls_expiry(stats: &Measurements) -> Vec<Family> {
     let certificate = stats.certificate_expiry_seconds.map(|seconds| {
         let help =
-            "Seconds until the earliest expiry of a TLS certificate that clients or peers need from this server, \
-             including intermediate CAs; negative once it has expired. Exported only if TLS is enabled.";
+            "Time to the earliest expiry of a certificate, intermediate CAs included, that clients or peers need from \
+             this server; negative afterwards. Only with TLS.";
         Family::gauge("ringkeeper_tls_certificate_expiry_seconds", help, seconds as f64)
     });
     let crl = stats.crl_expiry_seconds.into_iter().flat_map(|seconds| {
-        let expiry_help = "Seconds until the earliest expiry of a certificate revocation list (CRL); negative once it \
-                           has expired. Exported only if a CRL is in use.";
+        let expiry_help = "Time to the earliest expiry of a certificate revocation list (CRL); negative afterwards. \
+                           Only with a CRL.";
         let overdue_help = "1 if a CRL has expired, or has less than 5% of its validity and less than 14 days left. \
-                            Exported only if a CRL is in use.";
+                            Only with a CRL.";
         [
             Family::gauge("ringkeeper_tls_crl_expiry_seconds", expiry_help, seconds as f64),
             Family::gauge("ringkeeper_tls_crl_overdue", overdue_help, stats.is_crl_overdue),
@@ -119,7 +118,7 @@ fn tls_expiry(stats: &Measurements) -> Vec<Family> {
 
 fn clock_skew(stats: &Measurements) -> Option<Family> {
     stats.clock_difference_ms.map(|ms| {
-        let help = "Clock skew: seconds by which this server's clock is ahead of most servers. Only in an ensemble.";
+        let help = "How far this server's clock is ahead of most servers. Only in an ensemble.";
         Family::gauge("ringkeeper_clock_difference_seconds", help, ms as f64 / 1_000.0)
     })
 }
@@ -147,8 +146,7 @@ fn disks(server: &ServerStatus) -> [Family; 3] {
         ),
         per_disk(
             "ringkeeper_disk_reserve_bytes",
-            "Space that the server keeps free on the file system, if necessary by deleting old snapshots and \
-             transaction logs early.",
+            "Space that the server keeps free, if necessary by deleting old snapshots and transaction logs early.",
             |disk| disk.reserve,
         ),
     ]
@@ -170,14 +168,14 @@ fn ensemble(server: &ServerStatus) -> Vec<Family> {
         ),
         per_learner(
             "ringkeeper_learner_lag_transactions",
-            "On the leader: replication lag, as the number of transactions of the current epoch that the follower or \
-             observer has not yet acknowledged as written to disk.",
+            "On the leader: transactions of the current epoch that the follower or observer has not acknowledged as \
+             on disk.",
             |learner| learner.lag_transactions as f64,
         ),
         per_learner(
             "ringkeeper_learner_lag_seconds",
-            "On the leader: replication lag, as the age of the oldest transaction that the follower or observer has \
-             not yet acknowledged as written to disk. A lower bound if it is far behind.",
+            "On the leader: age of the oldest transaction that the follower or observer has not acknowledged as on \
+             disk. A lower bound if it is far behind.",
             |learner| learner.lag.as_secs_f64(),
         ),
         Family::counters(
@@ -190,8 +188,8 @@ fn ensemble(server: &ServerStatus) -> Vec<Family> {
         Family::counters(
             "ringkeeper_learners_synchronised_total",
             "Catch-ups of followers and observers by this leader. memory, log: it sent the missing transactions from \
-             memory or from the transaction log (DIFF); cut: it sent them after the server's log was truncated \
-             (TRUNC), which also counts as memory or log; state: it sent a snapshot (SNAP).",
+             there (DIFF); cut: it first truncated the server's log (TRUNC), which also counts as memory or log; \
+             state: it sent a snapshot (SNAP).",
             "method",
             [
                 ("memory", synced.diff.saturating_sub(synced.from_log)),
@@ -202,7 +200,7 @@ fn ensemble(server: &ServerStatus) -> Vec<Family> {
         ),
         Family::histogram(
             "ringkeeper_without_leader_seconds",
-            "Duration of periods without a leader, until this server had caught up with the new one.",
+            "Time without a leader, until this server had caught up with the new one.",
             Unit::Seconds,
             &role.without_leader,
         ),
@@ -241,9 +239,8 @@ fn traffic(stats: &Measurements) -> Vec<Family> {
         ),
         Family::counter(
             "ringkeeper_requests_refused_total",
-            "Write requests that failed validation (for example a version mismatch, a missing znode or an ACL denial) \
-             and so created no transaction. For requests that hit a watch or memory limit, see \
-             ringkeeper_requests_rejected_total.",
+            "Writes that failed validation (such as a version mismatch, a missing znode or an ACL denial), and so \
+             created no transaction. For limits, see ringkeeper_requests_rejected_total.",
             replica.refused,
         ),
         Family::counter(
@@ -271,15 +268,15 @@ fn connections(stats: &Measurements) -> Vec<Family> {
     vec![
         Family::counter(
             "ringkeeper_connections_accepted_total",
-            "Client connections accepted, including those that were then rejected.",
+            "Client connections accepted, even if then rejected.",
             sockets.accepted,
         ),
         Family::counters(
             "ringkeeper_connections_closed_total",
-            "Connections closed by the server, by reason. limit: maxClientCnxns or maxCnxns; not_reading: the client \
-             did not read its responses, or stalled within a request; bad_length: it sent an invalid request length or \
-             another protocol; no_session: it did not request a session in time; rate: connection_throttle_tokens; \
-             sessions: sessions.max; memory: memory pressure; large_request: largeRequestMaxBytes.",
+            "Connections closed by the server. limit: maxClientCnxns or maxCnxns; not_reading: the client did not \
+             read its responses, or stalled within a request; bad_length: it sent an invalid request length or another \
+             protocol; no_session: it did not request a session in time; rate: connection_throttle_tokens; sessions: \
+             sessions.max; memory: memory pressure; large_request: largeRequestMaxBytes.",
             "reason",
             [
                 ("limit", sockets.refused),
@@ -310,8 +307,8 @@ fn connections(stats: &Measurements) -> Vec<Family> {
 fn client_load(server: &ServerStatus) -> Family {
     Family::gauges(
         "ringkeeper_client_load_ratio",
-        "Server time per second that the 10 busiest client addresses used in the last 10 seconds: 1 is one core. An \
-         estimate from counted work, not a measurement.",
+        "Server time used by the 10 busiest client addresses in the last 10 seconds, estimated from counted work. 1 \
+         is one core.",
         "address",
         server.clients.busiest_clients.iter().map(|client| (client.address, client.load)),
     )
@@ -354,9 +351,9 @@ fn limits(stats: &Measurements) -> [Family; 6] {
     [
         Family::counters(
             "ringkeeper_requests_rejected_total",
-            "Requests rejected with an error because they hit a resource limit. watches: watches.max, \
-             connection.watches.max or exhausted memory; memory: writes that need more memory, under memory pressure. \
-             For writes that failed validation, see ringkeeper_requests_refused_total.",
+            "Requests that got an error at a resource limit. watches: watches.max, connection.watches.max or \
+             exhausted memory; memory: writes that need more memory, under memory pressure. For failed validation, see \
+             ringkeeper_requests_refused_total.",
             "limit",
             [("watches", limits.watches_refused), ("memory", limits.writes_refused_for_memory)],
         ),
@@ -394,10 +391,10 @@ fn writes(stats: &Measurements) -> Vec<Family> {
     vec![
         Family::histograms(
             "ringkeeper_write_stage_seconds",
-            "Write latency by stage. queue: from arrival until the request is validated or forwarded to the leader; \
-             prepare (on the leader): until the transaction is handed to the transaction log and the followers; log: \
-             from the end of prepare until it is on this server's disk; quorum: from the end of prepare until it is \
-             committed; apply: until it is applied to the tree; reply: until the responses are written.",
+            "Write latency by stage. queue: from arrival until the write is validated or forwarded to the leader; \
+             prepare (on the leader): until it is handed to the log and the followers; log and quorum: from then until \
+             it is on this server's disk, and until it is committed; apply: until it is applied; reply: until the \
+             responses are written.",
             Unit::Seconds,
             "stage",
             by_stage,
@@ -437,7 +434,7 @@ fn log(stats: &Measurements) -> Vec<Family> {
         ),
         Family::counter(
             "ringkeeper_log_overlapped_writes_total",
-            "Transaction log writes that started while another was in flight (log.max.writes.in.flight).",
+            "Transaction log writes that overlapped another (log.max.writes.in.flight).",
             log.overlapped,
         ),
         Family::counter(
@@ -467,12 +464,12 @@ fn executors(stats: &Measurements) -> Vec<Family> {
         }),
         per_executor(
             "ringkeeper_executor_long_iterations_total",
-            "Event loop iterations that took 100 ms or longer. The server log gives the cause.",
+            "Event loop iterations of 100 ms or longer. The server log gives the cause.",
             |executor| executor.long_iterations as f64,
         ),
         per_executor(
             "ringkeeper_executor_long_iteration_seconds_total",
-            "Total duration of the event loop iterations that took 100 ms or longer.",
+            "Total duration of event loop iterations of 100 ms or longer.",
             |executor| executor.long_time.as_secs_f64(),
         ),
     ]

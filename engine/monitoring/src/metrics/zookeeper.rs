@@ -48,7 +48,7 @@ pub fn gauges(server: &ServerStatus) -> Vec<Gauge> {
         ("global_sessions", "Sessions in the ensemble.", &clients.global_sessions),
         (
             "non_mtls_remote_conn_count",
-            "Plaintext connections from remote hosts since startup. Counted only if TLS is enabled.",
+            "Plaintext connections from remote hosts since startup. Counted only with TLS.",
             &server.measures.sockets.plain_remote,
         ),
         ("last_client_response_size", "Size of the last response, in bytes.", &responses.last),
@@ -57,14 +57,14 @@ pub fn gauges(server: &ServerStatus) -> Vec<Gauge> {
         ("max_client_response_size", "Size of the largest response, in bytes.", &responses.max),
         (
             "connection_drop_probability",
-            "Always 0: connection_throttle_tokens applies a rate limit instead of dropping connections at random.",
+            "Always 0: connection_throttle_tokens limits the rate, and drops nothing at random.",
             &"0.0",
         ),
         ("watch_count", "Watches set by this server's clients.", &clients.watch_count),
         ("auth_failed_count", "Failed authentications.", &clients.auth_failed),
         ("min_latency", "Minimum request latency, in milliseconds.", &(latency.min_us / 1000)),
         ("max_file_descriptor_count", "Maximum number of open file descriptors.", &descriptors.max),
-        ("approximate_data_size", "Total size of all znode paths and data, in bytes.", &server.tree.data_size),
+        ("approximate_data_size", "Bytes of all znode paths and data.", &server.tree.data_size),
         ("open_file_descriptor_count", "Open file descriptors.", &descriptors.open),
         ("local_sessions", "Local sessions, which exist only on this server.", &clients.local_sessions),
         ("uptime", "Milliseconds since the server started.", &server.process.uptime_ms),
@@ -73,7 +73,7 @@ pub fn gauges(server: &ServerStatus) -> Vec<Gauge> {
         ("min_client_response_size", "Size of the smallest response, in bytes.", &responses.min),
         (
             "non_mtls_local_conn_count",
-            "Plaintext connections from the local host since startup. Counted only if TLS is enabled.",
+            "Plaintext connections from the local host since startup. Counted only with TLS.",
             &server.measures.sockets.plain_local,
         ),
     ];
@@ -107,7 +107,7 @@ fn leader_gauges(server: &ServerStatus) -> [Gauge; 9] {
         ),
         (
             "synced_non_voting_followers",
-            "On the leader: learners that have caught up but are not members of the ensemble.",
+            "On the leader: learners that have caught up but are not members.",
             count(&|learner| !server.is_member(learner.id) && learner.up_to_date),
         ),
         (
@@ -147,28 +147,27 @@ fn replication(server: &ServerStatus) -> Vec<Counter> {
     let if_leader = |count: u64| if matches!(server.mode, Mode::Leader | Mode::Standalone) { count } else { 0 };
     let if_learner = |count: u64| if matches!(server.mode, Mode::Follower | Mode::Observer) { count } else { 0 };
     vec![
-        ("diff_count", "Learner catch-ups in which this leader sent the missing transactions (DIFF).", synced.diff),
-        ("snap_count", "Learner catch-ups in which this leader sent a snapshot (SNAP).", synced.snap),
+        ("diff_count", "Learner catch-ups by this leader with the missing transactions (DIFF).", synced.diff),
+        ("snap_count", "Learner catch-ups by this leader with a snapshot (SNAP).", synced.snap),
         (
             "looking_count",
-            "Times that this server lost its role and entered leader election (the LOOKING state). Excludes startup.",
+            "Times that this server lost its role and entered an election (LOOKING). Excludes startup.",
             io.role.looking_count,
         ),
         (
             "commit_count",
-            "Transactions that this server has committed in any role. Reads 0 unless it is now the leader or \
-             standalone.",
+            "Transactions committed in any role. 0 unless this server is now the leader or standalone.",
             if_leader(stages.quorum.count()),
         ),
         ("proposal_count", "Transactions proposed by this server.", stages.prepare.count()),
         (
             "learner_proposal_received_count",
-            "Transactions that this server has logged in any role. Reads 0 unless it is now a follower or observer.",
+            "Transactions logged in any role. 0 unless this server is now a follower or observer.",
             if_learner(logged),
         ),
         (
             "learner_commit_received_count",
-            "Transactions that this server has committed in any role. Reads 0 unless it is now a follower or observer.",
+            "Transactions committed in any role. 0 unless this server is now a follower or observer.",
             if_learner(stages.quorum.count()),
         ),
     ]
@@ -186,13 +185,13 @@ fn clients(stats: &Measurements) -> Vec<Counter> {
         ),
         (
             "connection_drop_count",
-            "Connections that the client closed, or that failed, while they were in use, with or without a session.",
+            "Connections in use, with or without a session, that failed or that the client closed.",
             sockets.left,
         ),
         ("unsuccessful_handshake", "Failed TLS handshakes.", sockets.handshakes_failed),
         (
             "tls_handshake_exceeded",
-            "Connections closed because too many TLS handshakes were in progress.",
+            "Connections closed because of too many concurrent TLS handshakes.",
             sockets.handshakes_exceeded,
         ),
         ("large_requests_rejected", "Connections closed because of a large request.", limits.large_requests_rejected),
@@ -204,7 +203,7 @@ fn clients(stats: &Measurements) -> Vec<Counter> {
         ),
         (
             "connection_revalidate_count",
-            "Times that a session was resumed on another connection, anywhere in the ensemble.",
+            "Sessions resumed on another connection, anywhere in the ensemble.",
             replica.sessions_moved,
         ),
         (
@@ -214,7 +213,7 @@ fn clients(stats: &Measurements) -> Vec<Counter> {
         ),
         (
             "sessionless_connections_expired",
-            "Connections closed because they did not request a session in time.",
+            "Connections closed for not requesting a session in time.",
             frontend.sessionless_closed,
         ),
         ("stale_sessions_expired", "Sessions that expired while this server was the leader.", replica.sessions_expired),
@@ -228,7 +227,7 @@ fn processing(stats: &Measurements) -> Vec<Counter> {
     vec![
         (
             "digest_mismatches_count",
-            "Times that this server has found another one with a different tree or history.",
+            "Times that another server's tree or history was found to differ.",
             replica.digest_mismatches,
         ),
         ("bytes_received_count", "Bytes received in client requests.", frontend.bytes_received),
@@ -239,25 +238,17 @@ fn processing(stats: &Measurements) -> Vec<Counter> {
             "Requests of this server's clients that the executor that orders writes has taken from its queue.",
             replica.queue.count(),
         ),
-        ("sync_processor_request_queued", "Transactions that the transaction log has submitted to the disk.", logged),
+        ("sync_processor_request_queued", "Transactions submitted to the log's disk.", logged),
         ("request_commit_queued", "Applied transactions.", replica.applied),
     ]
 }
 
 fn admin_server(admin: &AdminMetrics) -> Vec<Counter> {
     vec![
-        ("snapshot_error_count", "Snapshots over HTTP that failed.", admin.snapshot_errors),
-        (
-            "snapshot_rate_limited_count",
-            "Snapshots over HTTP that were rejected by the rate limit.",
-            admin.snapshots_too_soon,
-        ),
-        ("restore_error_count", "Restores over HTTP that failed.", admin.restore_errors),
-        (
-            "restore_rate_limited_count",
-            "Restores over HTTP that were rejected by the rate limit.",
-            admin.restores_too_soon,
-        ),
+        ("snapshot_error_count", "Failed snapshots over HTTP.", admin.snapshot_errors),
+        ("snapshot_rate_limited_count", "Snapshots over HTTP rejected by the rate limit.", admin.snapshots_too_soon),
+        ("restore_error_count", "Failed restores over HTTP.", admin.restore_errors),
+        ("restore_rate_limited_count", "Restores over HTTP rejected by the rate limit.", admin.restores_too_soon),
         ("insecure_admin_count", "Plaintext connections to an admin port that also accepts TLS.", admin.without_tls),
     ]
 }
@@ -312,24 +303,23 @@ fn elections(mode: Mode, stats: &Measurements) -> Vec<Family> {
     vec![
         basic_millis(
             "unavailable_time",
-            "Duration of periods without a leader, until this server had caught up with the new one, in milliseconds.",
+            "Time without a leader, until this server had caught up with the new one, in milliseconds.",
             &io.role.without_leader,
         ),
         basic_millis(
             "leader_unavailable_time",
-            "Duration of periods without a leader after which this server became leader, in milliseconds.",
+            "Time without a leader before this server became leader, in milliseconds.",
             &io.role.until_leading,
         ),
         basic_millis("election_time", "Duration of leader elections, in milliseconds.", &io.role.elections),
         basic_millis(
             "follower_sync_time",
-            "Time that this server took to catch up after an election, in milliseconds. Empty while it is an observer.",
+            "This server's catch-up time after an election, in milliseconds. Empty while it is an observer.",
             if observes { &empty } else { &io.role.syncs },
         ),
         basic_millis(
             "observer_sync_time",
-            "Time that this server took to catch up after an election, in milliseconds. Empty unless it is an \
-             observer.",
+            "This server's catch-up time after an election, in milliseconds. Empty unless it is an observer.",
             if observes { &io.role.syncs } else { &empty },
         ),
     ]
@@ -344,17 +334,17 @@ fn write_stages(mode: Mode, stats: &Measurements) -> Vec<Family> {
     vec![
         advanced_millis(
             "prep_processor_queue_time_ms",
-            "Time from the arrival of a request until it is validated or forwarded to the leader, in milliseconds.",
+            "Time from a request's arrival until it is validated or forwarded to the leader, in milliseconds.",
             &io.replica.queue,
         ),
         basic_millis(
             "prep_process_time",
-            "Duration of the event loop iterations that validate requests, in milliseconds.",
+            "Duration of event loop iterations that validate requests, in milliseconds.",
             &stages.prepare,
         ),
         advanced_millis(
             "sync_processor_queue_and_flush_time_ms",
-            "Time from queuing a transaction for the transaction log until it is on disk, in milliseconds.",
+            "Time from queuing a transaction for the log until it is on disk, in milliseconds.",
             &stages.log,
         ),
         advanced_millis(
@@ -364,13 +354,13 @@ fn write_stages(mode: Mode, stats: &Measurements) -> Vec<Family> {
         ),
         advanced_millis(
             "quorum_ack_latency",
-            "Time from queuing a transaction for the transaction log until it is committed, in milliseconds. Includes \
-             earlier roles; empty unless this server is now the leader or standalone.",
+            "Time from queuing a transaction for the log until it is committed, in milliseconds. Includes earlier \
+             roles; empty unless this server is now the leader or standalone.",
             quorum,
         ),
         advanced_millis(
             "write_final_proc_time_ms",
-            "Duration of the event loop iterations that apply transactions, in milliseconds.",
+            "Duration of event loop iterations that apply transactions, in milliseconds.",
             &stages.apply,
         ),
         basic_unitless("sync_processor_batch_size", "Transactions per transaction log write.", &log.batch_frames),
@@ -397,9 +387,9 @@ fn startup(loaded: Loaded) -> [Family; 2] {
     let mut transactions = Histogram::default();
     took.record_time(loaded.took);
     transactions.record(loaded.transactions);
-    let help = "Time to load the data from disk at startup, in milliseconds. Not cleared by a statistics reset.";
+    let help = "Time to load the data from disk at startup, in milliseconds. It survives a reset.";
     let load_time = basic_millis("dbinittime", help, &took);
-    let help = "Transactions read from the transaction log at startup. Not cleared by a statistics reset.";
+    let help = "Transactions read from the transaction log at startup. It survives a reset.";
     [load_time, basic_unitless("startup_txns_loaded", help, &transactions)]
 }
 
@@ -447,8 +437,8 @@ pub(super) fn quotas(server: &ServerStatus) -> [Family; 5] {
         ),
         Family::counters(
             "quota_exceeded_error_per_namespace",
-            "Writes from this server's clients that were rejected by a quota, by top-level znode. In ZooKeeper, the \
-             leader counts them for all servers.",
+            "Writes of this server's clients that a quota rejected, by top-level znode. In ZooKeeper, the leader \
+             counts them for all servers.",
             "key",
             exceeded,
         ),
