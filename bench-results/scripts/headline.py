@@ -34,8 +34,6 @@ from tables import (
 PIPELINED_READS = "reads, 64 clients x 64 in flight"
 PERIODIC, FSYNC_LOCAL, FSYNC_SLOW = "periodic fsync", "1 client, fsync +0 ms", "1 client, fsync +2 ms"
 SCALED_LOADS = ["reads", "pipelined writes"]
-# It never waits for the disk, so it is no result for a slow one.
-READ_ONLY_TASK = "Curator: a cache loads 10,000 znodes"
 
 
 def large_tree_pair(label: str, key: str) -> Pair:
@@ -127,14 +125,23 @@ def downtimes() -> list[Pair]:
     return [found.pair(label, name, "write_gap_p50_ms") for label, name in zip(["leader crash", "leader freeze"], FAULTS, strict=True)]
 
 
-def headline_applications() -> list[Pair]:
-    """The writing tasks with the highest and the lowest ratio, on the disk that is most like a cloud volume."""
-    by_task = {pair.label: pair for pair in task_pairs(task_tables.SLOW_DISK)}
-    del by_task[READ_ONLY_TASK]
-    pairs = sorted(by_task.values(), key=Pair.times_better)
-    chosen = {"Best": pairs[-1], "Weakest": pairs[0]}
-    among = f"{len(pairs)} application tasks that write, {task_tables.SLOW_DISK}"
-    return [dataclasses.replace(pair, label=f"{rank} of {among} ({pair.label})") for rank, pair in chosen.items()]
+def application_sentence() -> str:
+    ratios = [pair.times_better() for disk in task_tables.DISKS for pair in task_pairs(disk)]
+    return (
+        f"[Tasks of real applications](bench-results/applications.md), which wait for each reply, run {ratio_text(min(ratios))} to "
+        f"{ratio_text(max(ratios))} times as fast."
+    )
+
+
+def most_cores() -> str:
+    return max((column for column in load("scaling")["rates"][SCALED_LOADS[0]] if column != scaling_report.ZOOKEEPER), key=int)
+
+
+def many_cores_row() -> list[str]:
+    """The emulation has no meaningful absolute rates."""
+    ratios = (scaling_report.ratios(load("scaling")["rates"][name]) for name in ("reads", "writes"))
+    ours = " / ".join(scaling_report.format_ratio(ratio[most_cores()] / ratio[scaling_report.ZOOKEEPER]) for ratio in ratios)
+    return [f"Reads / writes of 64 clients on {most_cores()} emulated cores, relative throughput", ours, "1 / 1"]
 
 
 def weakest_sentence(weakest: Pair) -> str:
@@ -149,19 +156,22 @@ def headline() -> str:
     """Has no column of ratios: those of paired runs differ from the quotient of the two values, which needs an explanation."""
     writes, weakest = best_writes(), min(published_pairs(), key=Pair.times_better)
     crash, freeze = downtimes()
+    memory = large_tree_pair("Memory per znode", "bytes_each")
     labelled = {
         "Highest write throughput": writes,
         "Commit latency of one client, median": commit_latencies()[0],
         "Write downtime after a leader crash, median": crash,
         "Write downtime after a leader freeze, with default timeouts": freeze,
-        **{pair.label: pair for pair in [*headline_applications(), large_tree_pair("Memory per znode", "bytes_each")]},
-        f"Weakest result: {weakest.label}": weakest,
+        "p99 write latency on a cloud volume, while a follower restarts": tail_pair("restart", "p99_us"),
+        memory.label: memory,
     }
-    head = ["", OURS, f"ZooKeeper {Comparison('zookeeper').zookeeper_version()}"]
+    rows = [[label, *values(pair)] for label, pair in labelled.items()]
+    rows += [many_cores_row(), [f"Weakest result: {weakest.label}", *values(weakest)]]
+    head = ["", OURS, f"ZooKeeper {load('recording')['zookeeper']['zookeeper']}"]
     return (
-        f"{table(head, [[label, *values(pair)] for label, pair in labelled.items()])}\n\n"
+        f"{table(head, rows)}\n\n"
         f"Ringkeeper's write throughput is {ratio_text(writes.times_better())} times the best that ZooKeeper reached in any closed or "
-        f"open loop.\n{weakest_sentence(weakest)}"
+        f"open loop.\n{weakest_sentence(weakest)}\n{application_sentence()}"
     )
 
 
@@ -205,8 +215,7 @@ def fsync_answer() -> str:
 
 
 def cores_answer() -> str:
-    rates = load("scaling")["rates"]
-    most = max((column for column in rates[SCALED_LOADS[0]] if column != scaling_report.ZOOKEEPER), key=int)
+    rates, most = load("scaling")["rates"], most_cores()
     reads, writes = (scaling_report.format_ratio(scaling_report.ratios(rates[name])[most]) for name in SCALED_LOADS)
     return f"On {most} cores, the leader serves **{reads} times** the reads and **{writes} times** the pipelined writes of one thread."
 

@@ -200,9 +200,10 @@ def jar_version(jars: pathlib.Path, artifact: str) -> str:
 
 
 def build_identity() -> dict[str, str]:
-    """The commit and the build profile, as a result names them."""
+    """The server's commit and build profile, as a result names them."""
+    commit = re.search(r"commit (\w+)", subprocess.check_output([BIN / "ringkeeper", "--version"], text=True))
     return {
-        "commit": subprocess.check_output(["git", "rev-parse", "HEAD"], cwd=ROOT, text=True).strip(),
+        "commit": commit[1] if commit else "unknown",
         "build": "profile-guided" if (BIN / "ringkeeper.profdata").exists() else f"`{BIN.resolve().name}` profile",
     }
 

@@ -1,10 +1,10 @@
 """The published tables, as Markdown, made from the committed results."""
 
 import dataclasses
-import datetime
 import json
 import re
 import statistics
+import textwrap
 from collections.abc import Callable
 from typing import Any
 
@@ -186,14 +186,22 @@ class Comparison:
     def closed_loops(self) -> list[str]:
         return [name for name in self.workloads if "rate" in self.cells[name, OURS]["overall"] and "offered" not in name]
 
-    def zookeeper_version(self) -> str:
-        return self.result["versions"][THEIRS].split("-")[0]
+
+def other_recordings() -> list[str]:
+    """A line for each build other than that of the main comparison, with the results that are of it."""
+    origins = load("recording")
+    builds: dict[str, list[str]] = {}
+    for name, origin in origins.items():
+        if origin["commit"] != origins["zookeeper"]["commit"]:
+            build = "commit `{commit}`, with ZooKeeper {zookeeper} on Java {java}".format_map(origin)
+            builds.setdefault(build, []).append(f"`{name}`")
+    return [textwrap.fill(f"- **Recorded separately,** of {build}: {', '.join(names)}.", 120, subsequent_indent="  ", break_on_hyphens=False)
+            for build, names in builds.items()]
 
 
 def setup() -> str:
-    document, recording, zookeeper = load("zookeeper"), load("recording"), Comparison("zookeeper")
+    document, recording = load("zookeeper"), load("recording")["zookeeper"]
     machine = document["environment"]
-    day = datetime.datetime.fromtimestamp(document["started_ms"] / 1e3, datetime.UTC).date()
     way = next(way for way in document["result"]["floor"]["disk"]["ways"] if way["way"] == "uring-dsync")
     warm_ups = [one["seconds"] for one in document["result"]["warm_ups"] if one["variant"] == THEIRS]
     warm_up = f"{min(warm_ups):.0f} to {max(warm_ups):.0f} s" if warm_ups else "at least 30 s"
@@ -202,9 +210,10 @@ def setup() -> str:
     return "\n".join([
         f"- **Machine:** one {kind} with {machine['cores']} cores ({machine['cpu'].replace(' Processor', '')}), {memory}, Linux {machine['kernel'].split('-')[0]}.",
         f"- **Disk:** {machine['file_system'].split()[0]}; a synchronous write of 4 KiB through io_uring takes {duration(way['latency_us']['p50'])}.",
-        f"- **Ringkeeper:** profile-guided build of commit `{recording['commit'][:8]}`, default settings; recorded on {day}.",
-        f"- **ZooKeeper:** {zookeeper.zookeeper_version()} on Java {recording['java']}; the initial warm-up took {warm_up}.",
+        f"- **Ringkeeper:** profile-guided build of commit `{recording['commit']}`, default settings; recorded on {recording['day']}.",
+        f"- **ZooKeeper:** {recording['zookeeper']} on Java {recording['java']}; the initial warm-up took {warm_up}.",
         f"- **etcd:** {load('etcd')['etcd_version']}, default settings.",
+        *other_recordings(),
     ])
 
 
