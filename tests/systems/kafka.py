@@ -5,12 +5,13 @@ controller is killed and comes back.
 """
 
 import json
+import pathlib
 import re
 
 from system import Ensemble, Java, class_path, free_port, wait_until
 
 NAME = "Kafka"
-VERSIONS = ["3.9.1"]
+VERSIONS = ["3.9.2"]
 SCENARIO = "ZooKeeper mode; controller crash"
 SETTINGS = "`zookeeper.connect`"
 
@@ -24,6 +25,10 @@ group.initial.rebalance.delay.ms=0
 authorizer.class.name=kafka.security.authorizer.AclAuthorizer
 super.users=User:ANONYMOUS
 """
+# A broker in ZooKeeper mode, or a server in KRaft mode.
+STARTED = r"\[KafkaServer id=\d+\] started|Kafka Server started"
+ELECTED = "successfully elected as the controller"
+ACKNOWLEDGED = '"name":"producer_send_success"'
 
 
 def run(directory, version):
@@ -43,7 +48,7 @@ def drive(directory, jars, ensemble, flags=(), more=""):
         config.write_text(BROKER.format(id=id, port=port, hosts=ensemble.hosts(), directory=directory / f"log-{id}") + more)
         brokers.append(Java(directory / f"broker-{id}.txt", jars, *flags, "kafka.Kafka", config))
     for broker in brokers:
-        broker.wait_for(r"started \(kafka.server.KafkaServer\)|\[KafkaServer id=\d\] started")
+        broker.wait_for(STARTED)
     at = ",".join(f"127.0.0.1:{port}" for port in ports)
 
     def tool(name, *arguments):
@@ -58,31 +63,49 @@ def drive(directory, jars, ensemble, flags=(), more=""):
     acl = ["kafka.admin.AclCommand", "--bootstrap-server", at, "--topic", "t"]
     tool("acl", *acl, "--add", "--allow-principal", "User:alice", "--operation", "Read")
 
-    producer = Java(directory / "producer.txt", jars, "org.apache.kafka.tools.VerifiableProducer", "--bootstrap-server", at, "--topic", "t",
-                    "--throughput", 500, "--acks", -1)
-    acknowledged = r'"name":"producer_send_success"'
-    producer.wait_for(acknowledged)
+    producer = start_producer(directory, jars, at, 500)
     ensemble.kill_leader()
     ensemble.rolling_restart()
-    elected = "successfully elected as the controller"
-    [controller] = [broker for broker in brokers if broker.matches(elected)]
+    [controller] = [broker for broker in brokers if broker.matches(ELECTED)]
     [survivor] = [broker for broker in brokers if broker is not controller]
     controller.kill()
-    survivor.wait_for(elected)
+    survivor.wait_for(ELECTED)
     controller.start()
-    producer.wait_for(acknowledged, len(producer.matches(acknowledged)) + 1_000)
-    producer.stop()
-    sent = {line["value"] for line in lines(producer) if line["name"] == "producer_send_success"}
-    consumer = Java(directory / "consumer.txt", jars, "org.apache.kafka.tools.VerifiableConsumer", "--bootstrap-server", at, "--topic", "t",
-                    "--group-id", "g", "--reset-policy", "earliest", "--verbose")
-
-    def missing():
-        return sent - {line["value"] for line in lines(consumer) if line["name"] == "record_data"}
-
-    wait_until("all messages", lambda: not missing())
+    wait_for_acknowledgements(producer, 1_000)
+    result = consume_all(directory, jars, at, producer)
     assert "alice" in tool("users", *user, "--describe"), "the SCRAM user is lost"
     assert re.search(r"User:alice.*READ", tool("acls", *acl, "--list")), "the ACL is lost"
     assert not any(broker.matches("(?i)session expired") for broker in brokers), "a broker has lost its session"
+    return result
+
+
+def start_producer(directory: pathlib.Path, jars: str, brokers: str, messages_per_second: int) -> Java:
+    """Returns a producer for the topic `t`, after its first message is acknowledged."""
+    producer = Java(directory / "producer.txt", jars, "org.apache.kafka.tools.VerifiableProducer", "--bootstrap-server", brokers,
+                    "--topic", "t", "--throughput", messages_per_second, "--acks", -1)
+    producer.wait_for(ACKNOWLEDGED)
+    return producer
+
+
+def wait_for_acknowledgements(producer: Java, count: int) -> None:
+    """Waits until so many more messages are acknowledged."""
+    producer.wait_for(ACKNOWLEDGED, len(producer.matches(ACKNOWLEDGED)) + count)
+
+
+def consume_all(directory: pathlib.Path, jars: str, brokers: str, producer: Java) -> str:
+    """Stops the producer, and fails unless a consumer gets every acknowledged message. Returns the result for the table."""
+    producer.stop()
+    sent = {line["value"] for line in lines(producer) if line["name"] == "producer_send_success"}
+    consumer = Java(directory / "consumer.txt", jars, "org.apache.kafka.tools.VerifiableConsumer", "--bootstrap-server", brokers,
+                    "--topic", "t", "--group-id", "g", "--reset-policy", "earliest", "--verbose")
+
+    def missing() -> set[str]:
+        return sent - {line["value"] for line in lines(consumer) if line["name"] == "record_data"}
+
+    try:
+        wait_until("all messages", lambda: not missing())
+    except TimeoutError as error:
+        raise AssertionError(f"{len(missing()):,} of {len(sent):,} acknowledged messages were not consumed") from error
     return f"{len(sent):,} messages acknowledged, none lost"
 
 
