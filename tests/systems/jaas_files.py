@@ -185,7 +185,7 @@ class Bench:
     def __init__(self, directory: pathlib.Path, version: str) -> None:
         self.directory = directory
         self.realm = Realm(directory / "realm", "zookeeper/localhost", "zk/localhost", ALICE, HDFS, BOB)
-        artifacts = [f"org.apache.zookeeper:zookeeper:{version}", "org.apache.kafka:kafka-clients:3.9.1", "commons-cli:commons-cli:1.5.0"]
+        artifacts = [f"org.apache.zookeeper:zookeeper:{version}", "org.apache.kafka:kafka-clients:3.9.2", "commons-cli:commons-cli:1.5.0"]
         self.jars = class_path(*artifacts, "io.dropwizard.metrics:metrics-core:4.2.26")
         self.servers: dict[tuple[bool, Side], tuple[Program, int | None]] = {}
         self.files = 0

@@ -18,7 +18,7 @@ import subprocess
 import sys
 from statistics import median
 
-from kafka import BROKER, jars_of
+import kafka
 from system import (
     BINARY,
     SUPER_SETTING,
@@ -224,10 +224,10 @@ def run(directory, version):
     old.launch()
     hosts = ",".join(f"127.0.0.1:{port}" for port in old.ports)
     config = directory / "broker.properties"
-    broker_lines = BROKER.format(id=0, port=free_port(), hosts=hosts, directory=directory / "log")
+    broker_lines = kafka.BROKER.format(id=0, port=free_port(), hosts=hosts, directory=directory / "log")
     config.write_text(broker_lines.replace("replication.factor=2", "replication.factor=1"))
-    broker = Java(directory / "broker.txt", jars_of("3.9.1"), "kafka.Kafka", config)
-    broker.wait_for(r"started \(kafka.server.KafkaServer\)|\[KafkaServer id=\d\] started")
+    broker = Java(directory / "broker.txt", kafka.jars_of(kafka.VERSIONS[-1]), "kafka.Kafka", config)
+    broker.wait_for(kafka.STARTED)
     curator = class_path("org.apache.curator:curator-recipes:5.9.0", "org.apache.zookeeper:zookeeper:3.9.4")
     recipes = Java(directory / "recipes.txt", f"{compiled(directory, 'curator', curator)}:{curator}", "CuratorTest", hosts)
     recipes.wait_for("running")
