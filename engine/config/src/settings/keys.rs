@@ -237,7 +237,7 @@ keys! {
     MIN_SESSION_TIMEOUT = Key::int("minSessionTimeout", Group::Sessions, -1, I32_MAX, "-1").unit("ms")
         .help("Minimum session timeout that a client can negotiate. -1 means 2 × tickTime.");
     MAX_SESSION_TIMEOUT = Key::int("maxSessionTimeout", Group::Sessions, -1, I32_MAX, "-1").unit("ms")
-        .help("Maximum session timeout that a client can negotiate. -1 means 20 × tickTime. Lower the timeout of kazoo and Go clients first: they cannot see this limit, so their lock holders would stop too late.");
+        .help("Maximum session timeout that a client can negotiate. -1 means 20 × tickTime. Lower the timeout of kazoo and Go clients first: a lock holder that trusts the timeout it requested would stop too late.");
 
     EXTENDED_TYPES = Key::bool("extendedTypesEnabled", Group::Tree, "false")
         .help("Enables znodes with a time to live (TTL). With false, creating one fails with the Unimplemented error.");
