@@ -76,9 +76,9 @@ impl ProbeError {
             Err(_) => return None,
         };
         stream.set_read_timeout(Some(CLOSE_TIMEOUT)).ok()?;
-        Some(match stream.read(&mut [0]) {
-            Ok(0) => ProbeError::TooManyConnections,
-            Err(error) if error.kind() == ErrorKind::ConnectionReset => ProbeError::TooManyConnections,
+        // Unlike `read`, this continues after a signal.
+        Some(match stream.read_exact(&mut [0]).map_err(|error| error.kind()) {
+            Err(ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) => ProbeError::TooManyConnections,
             _ => ProbeError::Foreign,
         })
     }
