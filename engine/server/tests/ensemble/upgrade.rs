@@ -421,8 +421,10 @@ fn ensemble_opens_data_of_former_releases() {
 
 #[test]
 fn backups_of_former_releases_are_restored() {
-    for commit in RELEASES {
-        let stored = Stored { archive: fixture_path(commit, "backup.tar.gz"), ..Stored::of(commit, "ensemble") };
+    // The first release has backed up the stored data of a standalone server.
+    let first = ("dc3f096", Stored::of("d23616a", "alone"));
+    for (commit, source) in RELEASES.map(|commit| (commit, Stored::of(commit, "ensemble"))).into_iter().chain([first]) {
+        let stored = Stored { archive: fixture_path(commit, "backup.tar.gz"), ..source };
         let mut server = Server::prepare(Target::Ringkeeper, &[]);
         stored.unpack(&server);
         let backup = server.data_dir().with_file_name("backup");
