@@ -16,8 +16,8 @@ from system import BINARY, Ensemble, Java, compiled, free_port, wait_until
 
 NAME = "Kafka's migration to KRaft"
 VERSIONS = kafka.VERSIONS
-SCENARIO = "dual-write, revert, second migration, finalization"
-SETTINGS = "`zookeeper.connect`, Kafka's migration settings"
+SCENARIO = "dual-write, revert, completion"
+SETTINGS = "those of the migration"
 
 CONTROLLER_ID = 3000
 # The topics' `retention.ms`, which differs from Kafka's default.
