@@ -107,6 +107,12 @@ def run(directory: pathlib.Path, _version: str) -> str:
     writer.progress()
     writer.ends = True
     writer.join()
+    # If the connection breaks during an insert, the replica keeps the new part, although the ensemble may not have registered it. The retry
+    # is then a duplicate on that replica, until its next start or a check five minutes later.
+    for replica in replicas:
+        replica.server.kill()
+        replica.server.start()
+        replica.wait()
 
     expected = f"{writer.acknowledged}\t{writer.acknowledged}\t{changed}\n"
     question = "SELECT count(), uniqExact(number), countIf(state = 'old') FROM events"
