@@ -91,7 +91,7 @@ def delete_znodes(scene: Scene) -> None:
 
 
 def restore(scene: Scene) -> None:
-    scene.run("restore", "--server", scene.admin, "--from", str(scene.snapshot))
+    scene.run("restore", "--server", scene.admin, "--from", str(scene.snapshot), "--yes")
 
 
 def close_sessions(scene: Scene) -> None:

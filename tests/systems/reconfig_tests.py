@@ -41,6 +41,8 @@ OTHERWISE = {
     "server.quorum.ReconfigRollingRestartCompatibilityTest.testExtendingQuorumWithNewMembers",
     "server.quorum.ReconfigRollingRestartCompatibilityTest.testRollingRestartWithExtendedMembershipConfig",
     "server.quorum.ReconfigRollingRestartCompatibilityTest.testRollingRestartWithHostAddedAndRemoved",
+    # A new server serves no clients until a reconfiguration adds it.
+    "server.quorum.StandaloneDisabledTest.startSingleServerTest",
     # Several addresses need no switch.
     "server.quorum.QuorumPeerMainMultiAddressTest.shouldFailToReconfigWithMultipleAddressesWhenFeatureIsDisabled",
 }
