@@ -189,6 +189,8 @@ def free_port():
 
 def fetch_jars(name: str) -> pathlib.Path:
     jars = ROOT / "target" / name
+    # Maven would leave the jars of other versions on the class path.
+    shutil.rmtree(jars, ignore_errors=True)
     subprocess.run(["mvn", "-q", "-B", "-f", ROOT / "bench-results" / name, "dependency:copy-dependencies", f"-DoutputDirectory={jars}"],
                    check=True)
     return jars
