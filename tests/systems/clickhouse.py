@@ -108,7 +108,7 @@ def run(directory: pathlib.Path, _version: str) -> str:
     writer.ends = True
     writer.join()
     # If the connection breaks during an insert, the replica keeps the new part, although the ensemble may not have registered it. The retry
-    # is then a duplicate on that replica, until its next start or a check five minutes later.
+    # is then a duplicate on that replica, which drops the part at its next start.
     for replica in replicas:
         replica.server.kill()
         replica.server.start()

@@ -210,7 +210,7 @@ class Cluster:
             kafka.wait_for_acknowledgements(self.producer, 100)
 
     def wait_until_brokers_know_controller(self) -> None:
-        """A broker that shuts down earlier asks the former controller for permission, and waits five minutes if that was KRaft's."""
+        """A broker that shuts down earlier asks the former controller for permission, and waits for minutes if that was KRaft's."""
         epoch = self.cli("get", "/controller_epoch")
         for broker in self.brokers:
             broker.program.wait_for(rf"UpdateMetadata request sent by controller \d+ epoch {epoch} ")
